@@ -91,6 +91,8 @@ func (d *keyDeletion) deleteIn(ctx context.Context, retrier *retrier, name strin
 		request.Key, request.KeyPrefix = nil, d.key
 	}
 	var p *producer
+	// It is halved whenever the server finds a batch too large.
+	keysMax := listKeysMax
 	for {
 		var page pb.ListKeysResponse
 		c := &call{method: "LogService/ListKeys", leaderOf: request.Topic, request: request, response: &page}
@@ -104,23 +106,32 @@ func (d *keyDeletion) deleteIn(ctx context.Context, retrier *retrier, name strin
 		if p == nil {
 			p = newProducer(d.client, request.Topic, page.TopicId)
 		}
-		b := &batch{deadline: time.Now().Add(d.client.timeout)}
+		var tombstones []*entry
 		for _, listed := range page.Records {
 			bytes, _, err := (&Record{Key: listed.GetRecord().GetKey(), Tombstone: true}).encode()
 			if err != nil {
 				return err
 			}
-			b.entries = append(b.entries, &entry{encodedRecord: encodedRecord{bytes: bytes}})
+			tombstones = append(tombstones, &entry{encodedRecord: encodedRecord{bytes: bytes}})
 		}
-		if len(b.entries) > 0 {
-			if _, err := p.deliver(b, func(*Error) bool { return ctx.Err() != nil }); b.isGivenUp {
+		for len(tombstones) > 0 {
+			count := min(len(tombstones), keysMax)
+			b := &batch{entries: tombstones[:count], deadline: time.Now().Add(d.client.timeout)}
+			switch _, err := p.deliver(b, func(*Error) bool { return ctx.Err() != nil }); {
+			case b.isGivenUp:
 				return contextError(ctx, b.mayBeAppended)
-			} else if err != nil {
+			case err == nil:
+				tombstones = tombstones[count:]
+				d.mu.Lock()
+				d.result.Count += count
+				d.mu.Unlock()
+			case count > 1 && !err.MayBeDone && err.Reason.needsSmallerBatch():
+				keysMax = (count + 1) / 2
+			default:
 				return err
 			}
 		}
 		d.mu.Lock()
-		d.result.Count += len(b.entries)
 		d.result.KeepsHistory = d.result.KeepsHistory || page.GetKeepsHistory()
 		d.mu.Unlock()
 		if page.NextPageToken == "" {

@@ -1,6 +1,7 @@
 import { forEachOf } from "../base/for-each.ts";
 import { allPartitions, partitionName, topicOfName } from "../base/partitions.ts";
 import type { ListKeysResponse } from "../gen/proglog/v1/log_service_pb.ts";
+import { TOO_MUCH } from "./append/batch-queue.ts";
 import { layoutOf, type PartitionLayout } from "./partition-layout.ts";
 
 /** How long one call waits for an erasure. Each call also covers the tombstones since the previous one, so short calls might never succeed. */
@@ -39,6 +40,7 @@ export interface DeletionCalls {
   failureOf(thrown: unknown): {
     readonly reason?: string | undefined;
     readonly metadata: Readonly<Record<string, string>>;
+    readonly mayBeDone: boolean;
   };
 }
 
@@ -53,6 +55,22 @@ export async function deleteListedKeys(
   calls: DeletionCalls,
 ): Promise<{ count: number; keepsHistory: boolean }> {
   const result = { count: 0, keepsHistory: false };
+  let keysMax = Number.POSITIVE_INFINITY;
+  /** Halves its batches for as long as the server finds them too large. */
+  const remove = async (place: KeyPlace, keys: readonly Uint8Array[]) => {
+    for (let done = 0; done < keys.length;) {
+      const part = keys.slice(done, done + keysMax);
+      try {
+        await calls.remove?.(place, part);
+        done += part.length;
+        result.count += part.length;
+      } catch (thrown) {
+        const { reason, mayBeDone } = calls.failureOf(thrown);
+        if (mayBeDone || part.length === 1 || !TOO_MUCH.includes(reason)) throw thrown;
+        keysMax = Math.ceil(part.length / 2);
+      }
+    }
+  };
   const deleteIn = async (first: KeyPlace) => {
     let [place, pageToken] = [first, ""];
     do {
@@ -60,8 +78,7 @@ export async function deleteListedKeys(
       const { keys, partition, topicId } = page;
       const name = partition === undefined ? topic : partitionName(topicOfName(topic), partition);
       place = { name, topicId };
-      if (keys.length > 0) await calls.remove?.(place, keys);
-      result.count += keys.length;
+      await remove(place, keys);
       result.keepsHistory ||= page.keepsHistory;
       pageToken = page.nextPageToken;
     } while (pageToken !== "");

@@ -2,6 +2,7 @@ import { ByteWriter, varintSize, writeVarint } from "../base/bytes.ts";
 import {
   PRODUCE_REQUEST_EXPECTED_NEXT_OFFSET_TAG,
   PRODUCE_REQUEST_PRODUCER_TAG,
+  PRODUCE_REQUEST_RECORD_OPTIONS_TAG,
   PRODUCE_REQUEST_TOPIC_ID_TAG,
   PRODUCE_REQUEST_TOPIC_TAG,
   PRODUCE_REQUEST_UNCHANGED_KEYS_TAG,
@@ -9,6 +10,7 @@ import {
   PRODUCER_EPOCH_TAG,
   PRODUCER_ID_TAG,
   PRODUCER_SEQUENCE_TAG,
+  RECORD_OPTIONS_INDEX_TAG,
 } from "../gen/fields.ts";
 import type { EncodedBatch } from "./records.ts";
 
@@ -77,4 +79,10 @@ export function encodeRequestHead(
     head.u8(PRODUCE_REQUEST_UNCHANGED_SINCE_TAG).varint(unchanged.since);
   }
   return head.finish();
+}
+
+/** Writes the options of the record at `index` as a field of a ProduceRequest. */
+export function writeOptions(request: ByteWriter, index: number, options: Uint8Array): void {
+  const message = new ByteWriter(32).u8(RECORD_OPTIONS_INDEX_TAG).varint(index).raw(options);
+  request.u8(PRODUCE_REQUEST_RECORD_OPTIONS_TAG).sized(message.bytes);
 }

@@ -30,6 +30,9 @@ type Part = "start" | "data" | "end" | "abort";
 /** The most bytes in one record. The source is not read while this much waits for an append. */
 const RECORD_BYTES_MAX = 2 ** 16;
 
+/** A topic or a server allows less than that. */
+const TOO_LARGE: readonly unknown[] = ["RECORD_TOO_LARGE", "BATCH_TOO_LARGE"];
+
 const HEARTBEAT_MS = 15_000;
 const IDLE_MS = 60_000;
 
@@ -155,10 +158,21 @@ async function appendChunks(writer: KeyWriter, start: number, chunks: Chunks): P
     await writer.append(value, headers);
     position += value.length;
   };
+  let bytesMax = RECORD_BYTES_MAX;
+  /** Halves its records for as long as the server finds them too large. */
+  const appendData = async (bytes: Uint8Array) => {
+    const begin = position;
+    do {
+      const value = bytes.subarray(position - begin, position - begin + bytesMax);
+      await append("data", value).catch((error: LogError) => {
+        if (error.mayBeDone || value.length <= 1 || !TOO_LARGE.includes(error.reason)) throw error;
+        bytesMax = Math.ceil(value.length / 2);
+      });
+    } while (position - begin < bytes.length);
+  };
   try {
-    for (let bytes = await chunks.take(); bytes; bytes = await chunks.take()) {
-      await append("data", bytes);
-    }
+    for (let bytes = await chunks.take(); bytes; bytes = await chunks.take())
+      await appendData(bytes);
   } catch (error) {
     chunks.cancel(error);
     // The error's text is not stored, because readers are often end users. If this fails, they notice the silence.

@@ -42,6 +42,13 @@ test("a resumed stream forbids transformation, and keeps the caller's directives
   assert.equal(await directivesOf({ "cache-control": "no-transform" }), "no-transform");
 });
 
+test("a stream adapts its records to a low limit of the topic", async () => {
+  const topic = await log.createTopic("small-records", { maxRecordBytes: 1_024 });
+  const text = Array.from({ length: 3_000 }, (_, at) => `${at}é`).join();
+  await (await writeStream(topic, "k", new Blob([text]).stream())).finished;
+  assert.equal(await (await resumeStream(topic, "k")).text(), text);
+});
+
 test("a stream is refused in a compacted topic, and its key keeps its record", async () => {
   for (const partitions of [1, 2]) {
     const topic = await log.createTopic(`compacted-${partitions}`, {

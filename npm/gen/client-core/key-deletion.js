@@ -1,6 +1,7 @@
 // Generated from src/client-core/key-deletion.ts by "npm run generate -- code". Do not edit.
 import { forEachOf } from "../base/for-each.js";
 import { allPartitions, partitionName, topicOfName } from "../base/partitions.js";
+import { TOO_MUCH } from "./append/batch-queue.js";
 import { layoutOf } from "./partition-layout.js";
 /** How long one call waits for an erasure. Each call also covers the tombstones since the previous one, so short calls might never succeed. */
 export const ERASURE_CALL_MS = 600_000;
@@ -17,6 +18,24 @@ export function deletablePageOf(page) {
  */
 export async function deleteListedKeys(topic, calls) {
     const result = { count: 0, keepsHistory: false };
+    let keysMax = Number.POSITIVE_INFINITY;
+    /** Halves its batches for as long as the server finds them too large. */
+    const remove = async (place, keys) => {
+        for (let done = 0; done < keys.length;) {
+            const part = keys.slice(done, done + keysMax);
+            try {
+                await calls.remove?.(place, part);
+                done += part.length;
+                result.count += part.length;
+            }
+            catch (thrown) {
+                const { reason, mayBeDone } = calls.failureOf(thrown);
+                if (mayBeDone || part.length === 1 || !TOO_MUCH.includes(reason))
+                    throw thrown;
+                keysMax = Math.ceil(part.length / 2);
+            }
+        }
+    };
     const deleteIn = async (first) => {
         let [place, pageToken] = [first, ""];
         do {
@@ -24,9 +43,7 @@ export async function deleteListedKeys(topic, calls) {
             const { keys, partition, topicId } = page;
             const name = partition === undefined ? topic : partitionName(topicOfName(topic), partition);
             place = { name, topicId };
-            if (keys.length > 0)
-                await calls.remove?.(place, keys);
-            result.count += keys.length;
+            await remove(place, keys);
             result.keepsHistory ||= page.keepsHistory;
             pageToken = page.nextPageToken;
         } while (pageToken !== "");

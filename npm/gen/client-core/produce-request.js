@@ -36,3 +36,8 @@ export function encodeRequestHead(topic, topicId, producer, { unchanged, nextOff
     }
     return head.finish();
 }
+/** Writes the options of the record at `index` as a field of a ProduceRequest. */
+export function writeOptions(request, index, options) {
+    const message = new ByteWriter(32).u8(/* RECORD_OPTIONS_INDEX_TAG */ 0x08).varint(index).raw(options);
+    request.u8(/* PRODUCE_REQUEST_RECORD_OPTIONS_TAG */ 0x6a).sized(message.bytes);
+}

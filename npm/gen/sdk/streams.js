@@ -23,6 +23,8 @@ const START = "body-start";
 const POSITION = "body-position";
 /** The most bytes in one record. The source is not read while this much waits for an append. */
 const RECORD_BYTES_MAX = 2 ** 16;
+/** A topic or a server allows less than that. */
+const TOO_LARGE = ["RECORD_TOO_LARGE", "BATCH_TOO_LARGE"];
 const HEARTBEAT_MS = 15_000;
 const IDLE_MS = 60_000;
 /** How long a topic is assumed to stay uncompacted. Reading its settings takes a call, which reaches all its partitions. */
@@ -100,10 +102,22 @@ async function appendChunks(writer, start, chunks) {
         await writer.append(value, headers);
         position += value.length;
     };
+    let bytesMax = RECORD_BYTES_MAX;
+    /** Halves its records for as long as the server finds them too large. */
+    const appendData = async (bytes) => {
+        const begin = position;
+        do {
+            const value = bytes.subarray(position - begin, position - begin + bytesMax);
+            await append("data", value).catch((error) => {
+                if (error.mayBeDone || value.length <= 1 || !TOO_LARGE.includes(error.reason))
+                    throw error;
+                bytesMax = Math.ceil(value.length / 2);
+            });
+        } while (position - begin < bytes.length);
+    };
     try {
-        for (let bytes = await chunks.take(); bytes; bytes = await chunks.take()) {
-            await append("data", bytes);
-        }
+        for (let bytes = await chunks.take(); bytes; bytes = await chunks.take())
+            await appendData(bytes);
     }
     catch (error) {
         chunks.cancel(error);

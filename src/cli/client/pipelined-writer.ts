@@ -5,7 +5,8 @@ import { Code, ConnectError, createContextValues } from "@connectrpc/connect";
 import type { JitterSource } from "../../base/backoff.ts";
 import type { Clock } from "../../base/environment.ts";
 import { waitFor } from "../../base/wait.ts";
-import { BatchQueue, isRefusal } from "../../client-core/append/batch-queue.ts";
+import { BatchLimits } from "../../client-core/append/batch-limits.ts";
+import { BatchQueue, isRefusal, TOO_MUCH } from "../../client-core/append/batch-queue.ts";
 import type { ProducerEpoch } from "../../client-core/append/producer-state.ts";
 import type { Failure } from "../../client-core/failure.ts";
 import type { Leader } from "../../client-core/leaders.ts";
@@ -69,6 +70,8 @@ export interface PipelinedWriterOptions extends WriteAddress {
   readonly headers?: Readonly<Record<string, string>>;
   /** Keys that must be unchanged. Every batch has this condition, so use it for a single batch. */
   readonly unchanged?: UnchangedKeys | undefined;
+  /** Each batch must be appended atomically. Otherwise one that is too large for the server is divided. */
+  readonly keepsBatches?: boolean;
   /** Longest wait for the answer to a batch, besides the time of its bytes on a slow line; 0: for ever. */
   readonly answerMs: number;
   /** How long to try again before giving up. */
@@ -141,6 +144,9 @@ export class PipelinedWriter {
   readonly summary: WriteSummary = { records: 0, firstOffset: undefined, lastOffset: 0 };
   readonly #options: PipelinedWriterOptions;
   readonly #queue: BatchQueue<Pending>;
+  readonly #limits = new BatchLimits();
+  /** One of the batches is too large. They are sent one at a time, until the server refuses that one. */
+  #isSendingAlone = false;
   #address: WriteAddress;
   #topicId = 0;
   /** The refusal for which the target has to be opened again. */
@@ -183,8 +189,9 @@ export class PipelinedWriter {
   /** Takes the batch and resolves when there is room for another. @throws {WriteError} */
   async send(batch: EncodedBatch): Promise<void> {
     this.#throwIfFailed();
-    this.#queue.push({ ...batch, first: this.#recordCount });
-    if (this.inFlight === 1) this.#watchAnswer();
+    const wasIdle = this.inFlight === 0;
+    this.#push(batch, this.#recordCount);
+    if (wasIdle) this.#watchAnswer();
     this.#recordCount += batch.recordCount;
     this.#running ??= this.#run();
     this.#wake();
@@ -199,6 +206,15 @@ export class PipelinedWriter {
     await this.#running;
     this.#throwIfFailed();
     return this.summary;
+  }
+
+  /** @param start the number of its first record */
+  #push(batch: EncodedBatch, start: number): void {
+    let first = start;
+    for (const part of this.#limits.divide(batch)) {
+      this.#queue.push({ ...part, first });
+      first += part.recordCount;
+    }
   }
 
   #setTarget({ topicId, producer }: WriteTarget): void {
@@ -229,7 +245,7 @@ export class PipelinedWriter {
       }
       const failure = failureOf(thrown);
       if (isIdle && (this.#isFinishing || failure.isRetryable)) break;
-      if (this.#followGrowth(failure)) continue;
+      if (this.#followGrowth(failure) || this.#adaptToLimits(failure)) continue;
       // The leader took none of the batches, so they can take the usual route even without a producer.
       const isUnanswered = !isIdle && this.summary.records === answeredBefore;
       const isUntaken = isUnanswered && !failure.mayBeDone && !isRefusal(failure);
@@ -290,6 +306,24 @@ export class PipelinedWriter {
     if (address === undefined) return false;
     this.#address = address;
     this.#topicId = layout.topicId;
+    return true;
+  }
+
+  /**
+   * A server takes nothing of a stream behind a batch that is too large, so its parts can have the sequence numbers from its
+   * own on. The refusal of a whole message does not say which batch that is, unless it was sent alone.
+   * @returns true if the next stream has smaller batches, or fewer at a time
+   */
+  #adaptToLimits(failure: Failure): boolean {
+    if (failure.mayBeDone || !TOO_MUCH.includes(failure.reason)) return false;
+    const queue = this.#queue;
+    const [oldest] = queue.batches;
+    if (oldest === undefined || this.#options.keepsBatches || !queue.producer.canRenumber)
+      return false;
+    this.#isSendingAlone = queue.sentCount > 1;
+    if (this.#isSendingAlone) return queue.producer.isOpen;
+    if (!this.#limits.learn(failure, oldest)) return false;
+    for (const batch of queue.takeBack()) this.#push(batch, batch.first);
     return true;
   }
 
@@ -356,11 +390,12 @@ export class PipelinedWriter {
         // The next stream begins only when this one has been answered in full, which keeps the batches in order.
         stream.isLeft = this.#hasMoved(stream);
         if (stream.isLeft) return;
+        const isAlone = this.#lacksProducer || this.#isSendingAlone;
+        if (this.#queue.sentCount >= (isAlone ? 1 : this.#queue.windowBatches)) {
+          await this.#changed.promise;
+          continue;
+        }
         if (this.#lacksProducer) {
-          if (this.#queue.sentCount > 0) {
-            await this.#changed.promise;
-            continue;
-          }
           this.#opening ??= this.#openLater();
           const { mayRetry } = await this.#opening;
           if (mayRetry || stream.isOver) continue;

@@ -21,6 +21,7 @@ export async function appendBatch(
     topic: name,
     topicId,
     open,
+    keepsBatches: true,
     clock: new SystemClock(),
     random: WEB_RANDOM,
     answerMs: server.callOptions.timeoutMs,

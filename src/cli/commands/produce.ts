@@ -110,7 +110,7 @@ export const produceCommand = serverCommand({
     ),
     flag(
       "--batch-records N",
-      "Maximum number of records in a batch. Each batch is appended atomically.",
+      "Maximum number of records in a batch. Each batch is appended atomically. Without this flag and --batch-bytes, batches adapt to lower limits of the server.",
       {
         fallback: String(BATCH_RECORDS_MAX),
       },
@@ -229,6 +229,7 @@ function readFlags(input: CommandInput) {
       recordsMax: input.read("batch-records", BATCH_RECORDS) ?? BATCH_RECORDS_MAX,
       bytesMax: input.read("batch-bytes", BATCH_BYTES) ?? BATCH_BYTES_MAX,
     },
+    hasLimits: input.has("batch-records") || input.has("batch-bytes"),
     /** How long to try again. */
     retryMs: input.read("retry-for", DURATION) ?? RETRY_MS,
     producerId: input.value("producer-id"),

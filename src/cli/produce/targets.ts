@@ -36,6 +36,8 @@ export interface TargetFlags {
   /** The key of all records; empty if they have none, or each has its own. */
   readonly key: Uint8Array;
   readonly limits: BatchLimits;
+  /** The user has chosen those limits, and may rely on the batches. */
+  readonly hasLimits: boolean;
   /** How long to try again. */
   readonly retryMs: number;
   readonly producerId: string | undefined;
@@ -277,9 +279,11 @@ function recordBytesMaxOf(found: GetTopicResponse | undefined): number {
   return max === undefined ? Number.POSITIVE_INFINITY : max - ENVELOPE_BYTES_MAX;
 }
 
-function writerOptions(server: ServerConnection, { producerId, retryMs, unchanged }: TargetFlags) {
+function writerOptions(server: ServerConnection, flags: TargetFlags) {
+  const { hasLimits, producerId, retryMs, unchanged } = flags;
   return {
     unchanged,
+    keepsBatches: hasLimits || unchanged !== undefined,
     hasGeneratedId: producerId === undefined,
     clock: new SystemClock(),
     random: WEB_RANDOM,

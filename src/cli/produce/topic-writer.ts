@@ -112,9 +112,11 @@ interface PartitionQueue {
   /** The unacknowledged batches, oldest first. */
   readonly sent: {
     numbers: readonly number[];
-    readonly recordCount: number;
+    recordCount: number;
     readonly byteCount: number;
   }[];
+  /** The records that have left `sent`. */
+  acknowledgedCount: number;
 }
 
 /** Gathers the records of `produce` into batches for the partitions of a topic, each of which has its own producer and stream. */
@@ -313,7 +315,7 @@ export class TopicWriter {
       onAnswered: (acknowledgements) => {
         for (const { hasLimitedGroup } of acknowledgements)
           this.#options.layout.hasLimitedGroup = hasLimitedGroup === true;
-        this.#release(queue, queue.sent.splice(0, queue.sent.length - writer.inFlight));
+        this.#release(queue, takeAcknowledged(queue));
         if (this.#isIdle) this.#sendEagerly();
       },
       onFailed: (error) => {
@@ -324,7 +326,15 @@ export class TopicWriter {
     });
     const encoder = new BatchEncoder(batchLimitsOf(this.#options));
     const batch = new BatchOptions(encoder);
-    const queue: PartitionQueue = { partition, writer, encoder, batch, gathered: [], sent: [] };
+    const queue: PartitionQueue = {
+      partition,
+      writer,
+      encoder,
+      batch,
+      gathered: [],
+      sent: [],
+      acknowledgedCount: 0,
+    };
     this.#queues[partition] = queue;
     return queue;
   }
@@ -341,6 +351,23 @@ function batchLimitsOf({ layout, limits, partition }: TopicWriterOptions): Batch
   const share = Math.max(BYTES_MAX, limits.bytesMax) / layout.partitionCount;
   const bytesMax = Math.min(limits.bytesMax, Math.max(BATCH_BYTES_MIN, Math.floor(share)));
   return { ...limits, bytesMax };
+}
+
+/** Removes the acknowledged records from `sent`. The writer may have divided a batch. @returns the batches that are complete */
+function takeAcknowledged(queue: PartitionQueue): PartitionQueue["sent"] {
+  let count = queue.writer.summary.records - queue.acknowledgedCount;
+  queue.acknowledgedCount += count;
+  let completeCount = 0;
+  for (const batch of queue.sent) {
+    if (count < batch.recordCount) {
+      if (count > 0) batch.numbers = batch.numbers.slice(count);
+      batch.recordCount -= count;
+      break;
+    }
+    count -= batch.recordCount;
+    completeCount += 1;
+  }
+  return queue.sent.splice(0, completeCount);
 }
 
 /** Fills in the numbers of the unacknowledged records of a partition that has been its topic's only one. */

@@ -61,6 +61,11 @@ export class BatchQueue<Batch extends { readonly bytes: Uint8Array }> {
     return this.#sentCount;
   }
 
+  /** How many batches an attempt may have in flight. */
+  get windowBatches(): number {
+    return this.#windowBatches;
+  }
+
   get needsOpening(): boolean {
     return this.#options.hasProducer ? !this.producer.isOpen : this.#isOutdated;
   }
@@ -75,6 +80,13 @@ export class BatchQueue<Batch extends { readonly bytes: Uint8Array }> {
   push(batch: Batch): void {
     this.#batches.push(batch);
     this.#byteCount += batch.bytes.length;
+  }
+
+  /** Removes all batches, so that their records can be pushed in another form. None of them may have been appended. */
+  takeBack(): Batch[] {
+    this.#sentCount = 0;
+    this.#byteCount = 0;
+    return this.#batches.splice(0);
   }
 
   /** Begins an attempt, which sends the batches from the oldest one on. */
@@ -142,7 +154,8 @@ export class BatchQueue<Batch extends { readonly bytes: Uint8Array }> {
   giveUp(failure: AppendFailure): Record<"refused" | "unknown" | "missing", Batch[]> {
     const { producer } = this;
     this.#markBehind(failure);
-    const batches = this.#batches.splice(0);
+    const sentCount = this.#sentCount;
+    const batches = this.takeBack();
     const isUnknown = batches.map((_, index) => producer.mayBeAppended(index));
     // Earlier attempts had the same records. Any other refusal says nothing about those attempts.
     const isInvalid = "recordNumber" in failure.metadata || TOO_MUCH.includes(failure.reason);
@@ -150,9 +163,7 @@ export class BatchQueue<Batch extends { readonly bytes: Uint8Array }> {
     if (!producer.canRenumber) producer.fence();
     const refused = isRefusal(failure) && !isUnknown[0] ? batches.slice(0, 1) : [];
     const unknown = batches.filter((_, index) => isUnknown[index]);
-    const sent = batches.slice(refused.length, this.#sentCount);
-    this.#sentCount = 0;
-    this.#byteCount = 0;
+    const sent = batches.slice(refused.length, sentCount);
     this.#resetRetries();
     return { refused, unknown, missing: sent.filter((batch) => !unknown.includes(batch)) };
   }

@@ -1,4 +1,6 @@
 import { concat, varintSize, viewOf, writeVarint } from "../../base/bytes.ts";
+import { BatchLimits } from "../../client-core/append/batch-limits.ts";
+import { WINDOW_BATCHES } from "../../client-core/append/batch-queue.ts";
 import type { EncodedBatch } from "../../client-core/records.ts";
 import { FieldCursor } from "../../client-core/wire.ts";
 import {
@@ -10,6 +12,7 @@ import type { AppendedBatch, BatchSender } from "./batch-sender.ts";
 
 /** Told of each batch that was appended, in order, also when one after it fails. */
 type OnAppended = (appended: AppendedBatch, batch: EncodedBatch) => void;
+type Tell = (appended: AppendedBatch) => void;
 
 /**
  * Appends several batches with one call, so that the server does not idle between them. Batches that this call does not
@@ -17,6 +20,7 @@ type OnAppended = (appended: AppendedBatch, batch: EncodedBatch) => void;
  */
 export class BatchCalls {
   readonly #sender: BatchSender;
+  readonly #limits = new BatchLimits();
   /** A proxy may refuse a stream, and on a slow line several batches take too long for one call. */
   #isOneByOne = false;
 
@@ -24,37 +28,50 @@ export class BatchCalls {
     this.#sender = sender;
   }
 
-  /** @throws {LogError} */
-  append(batches: readonly EncodedBatch[], onAppended: OnAppended): Promise<void> {
-    const sender = this.#sender;
-    let count = 0;
-    const tell = (appended: AppendedBatch) => {
-      const batch = batches[count] as EncodedBatch;
-      count += 1;
-      onAppended(appended, batch);
-    };
+  /**
+   * Divides the batches that are too large for the server.
+   * @param batches is left with the records that were not appended
+   * @throws {LogError}
+   */
+  append(batches: EncodedBatch[], onAppended: OnAppended): Promise<void> {
+    const [sender, limits] = [this.#sender, this.#limits];
+    const tell = (appended: AppendedBatch) => onAppended(appended, batches.shift() as EncodedBatch);
     const endMs = sender.deadlineMs();
     return sender.inTurn(async () => {
       // A slow connection may delay these batches without limit. An outage may not.
       if (sender.isFailing && sender.calls.clock.monotonicMs() > endMs) throw sender.expired();
-      for (const batch of batches) sender.queue.push(batch);
-      if (batches.length > 1 && !this.#isOneByOne) await this.#stream(tell);
-      while (count < batches.length) {
-        const appended = await sender.deliver();
+      while (batches.length > 0) {
+        for (let at = 0; at < Math.min(batches.length, WINDOW_BATCHES); at += 1)
+          batches.splice(at, 1, ...limits.divide(batches[at] as EncodedBatch));
         try {
-          tell(appended);
+          await this.#deliver(batches.slice(0, WINDOW_BATCHES), tell);
         } catch (thrown) {
-          // The next caller would otherwise send the remaining batches in place of its own.
-          const error = sender.calls.failureOf(thrown);
-          sender.queue.giveUp(error);
-          throw error;
+          const [refused] = batches;
+          if (!refused || !limits.learn(sender.calls.failureOf(thrown), refused)) throw thrown;
         }
       }
     });
   }
 
+  async #deliver(batches: readonly EncodedBatch[], tell: Tell): Promise<void> {
+    const sender = this.#sender;
+    for (const batch of batches) sender.queue.push(batch);
+    if (batches.length > 1 && !this.#isOneByOne) await this.#stream(tell);
+    while (sender.queue.batches.length > 0) {
+      const appended = await sender.deliver();
+      try {
+        tell(appended);
+      } catch (thrown) {
+        // The next caller would otherwise send the remaining batches in place of its own.
+        const error = sender.calls.failureOf(thrown);
+        sender.queue.giveUp(error);
+        throw error;
+      }
+    }
+  }
+
   /** Never rejects. */
-  async #stream(tell: (appended: AppendedBatch) => void): Promise<void> {
+  async #stream(tell: Tell): Promise<void> {
     const sender = this.#sender;
     const { calls, queue } = sender;
     const endMs = sender.deadlineMs();

@@ -1,5 +1,6 @@
 import { ByteWriter, concat, varintSize, writeVarint } from "../../base/bytes.ts";
 import { BATCH_BYTES_MAX, BATCH_RECORDS_MAX } from "../../client-core/append/record-router.ts";
+import { writeOptions } from "../../client-core/produce-request.ts";
 import type { EncodedBatch } from "../../client-core/records.ts";
 import {
   HEADER_IS_NULL_TAG,
@@ -13,7 +14,7 @@ import {
 } from "../../gen/fields.ts";
 import type { AnyRecord } from "../types.ts";
 import { NULL_VALUE, partsOf, type RecordParts, toContent } from "../values/values.ts";
-import { encodeOptions, writeOptions } from "./record-options.ts";
+import { encodeOptions } from "./record-options.ts";
 
 const UTF8 = new TextEncoder();
 /** Of a character of a string. */

@@ -1,9 +1,8 @@
 import { onAbort } from "../../base/abortable.ts";
 import { checkKnown, wrongKind } from "../../base/option-names.ts";
+import { recordsOf } from "../../client-core/append/batch-limits.ts";
 import { WINDOW_BATCHES } from "../../client-core/append/batch-queue.ts";
 import type { EncodedBatch } from "../../client-core/records.ts";
-import { FieldCursor } from "../../client-core/wire.ts";
-import { PRODUCE_REQUEST_RECORDS_TAG } from "../../gen/fields.ts";
 import { toCount } from "../input.ts";
 import { canceled, type LogError, withMore } from "../log-error.ts";
 import {
@@ -121,13 +120,14 @@ interface Chunk {
 class BulkRecord implements Waiting {
   readonly chunk: Chunk;
   readonly bytes: Uint8Array;
-  options: Uint8Array | undefined;
+  readonly options: Uint8Array | undefined;
   isSent = false;
   isAppended = false;
 
-  constructor(chunk: Chunk, bytes: Uint8Array) {
+  constructor(chunk: Chunk, bytes: Uint8Array, options: Uint8Array | undefined) {
     this.chunk = chunk;
     this.bytes = bytes;
+    this.options = options;
   }
 
   /** `appendAll` has its own limit, at which it waits instead of failing. */
@@ -264,7 +264,7 @@ class Bulk {
   }
 
   /** Never rejects. */
-  async #send(batches: readonly EncodedBatch[]): Promise<void> {
+  async #send(batches: EncodedBatch[]): Promise<void> {
     try {
       await this.#append(batches);
     } catch (thrown) {
@@ -275,16 +275,14 @@ class Bulk {
     this.#wake();
   }
 
-  async #append(batches: readonly EncodedBatch[]): Promise<void> {
+  async #append(batches: EncodedBatch[]): Promise<void> {
     const appender = this.#appender;
-    let sentCount = 0;
     if (appender.router.isAssuming && this.partition === undefined) {
       try {
         return await this.#calls.append(batches, (appended, { recordCount }) => {
           const { count } = withBatch(NOTHING_APPENDED, appended, recordCount);
           if (count > 0) this.#tally(ONLY, appended.firstOffset, count);
           this.#doneCount += recordCount;
-          sentCount += 1;
         });
       } catch (thrown) {
         const error = thrown as LogError;
@@ -294,7 +292,7 @@ class Bulk {
     }
     this.#isRouting = true;
     if (appender.router.isAssuming) await appender.layouts();
-    for (const batch of batches.slice(sentCount)) {
+    for (const batch of batches) {
       if (this.isStopped) return;
       const chunk = this.#split(batch);
       if (this.#chunks.push(chunk) === 1) this.endMs = chunk.endMs;
@@ -306,25 +304,13 @@ class Bulk {
     await nextTurn();
   }
 
-  /** A batch has its records, and then the options of some, each of which begins with the index of its record. */
-  #split({ bytes, recordCount }: EncodedBatch): Chunk {
+  #split(batch: EncodedBatch): Chunk {
+    const { bytes, recordCount } = batch;
     const memoryBytes = bytes.length + recordCount * RECORD_OVERHEAD_BYTES;
     const endMs = this.#appender.sender.deadlineMs();
     const chunk: Chunk = { bulk: this, records: [], memoryBytes, endMs, openCount: recordCount };
-    const [field, index] = [new FieldCursor(), new FieldCursor()];
-    field.reset(bytes);
-    for (let start = 0; field.next(); start = field.end) {
-      if (field.tag === PRODUCE_REQUEST_RECORDS_TAG) {
-        chunk.records.push(new BulkRecord(chunk, bytes.subarray(start, field.end)));
-        continue;
-      }
-      index.reset(bytes, field.start, field.end);
-      index.next();
-      (chunk.records[index.safeInteger()] as BulkRecord).options = bytes.subarray(
-        index.end,
-        field.end,
-      );
-    }
+    for (const { field, options } of recordsOf(batch))
+      chunk.records.push(new BulkRecord(chunk, field, options));
     return chunk;
   }
 

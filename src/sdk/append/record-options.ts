@@ -1,14 +1,13 @@
 /** The IDs and due times of records in a request, and the duplicates in its response. */
 import { ByteWriter } from "../../base/bytes.ts";
+import { writeOptions } from "../../client-core/produce-request.ts";
 import { encodeDuration, FieldCursor, numberIn } from "../../client-core/wire.ts";
 import {
   DUPLICATE_RECORD_INDEX_TAG,
   DUPLICATE_RECORD_OFFSET_TAG,
-  PRODUCE_REQUEST_RECORD_OPTIONS_TAG,
   PRODUCE_RESPONSE_DUPLICATE_RECORDS_TAG,
   RECORD_OPTIONS_DELAY_TAG,
   RECORD_OPTIONS_ID_TAG,
-  RECORD_OPTIONS_INDEX_TAG,
   RECORD_OPTIONS_NOT_BEFORE_UNIX_US_TAG,
 } from "../../gen/fields.ts";
 import { invalid, toMs, toName } from "../input.ts";
@@ -58,12 +57,6 @@ export function toNotBeforeUs(notBefore: unknown): number {
   const timeUs = notBefore instanceof Date ? notBefore.getTime() * 1_000 : Number.NaN;
   if (Number.isSafeInteger(timeUs) && timeUs >= 0) return timeUs;
   throw invalid(notBefore, "notBefore", "a Date between the years 1970 and 2255");
-}
-
-/** Writes the options of the record at `index` as a field of a ProduceRequest. */
-export function writeOptions(request: ByteWriter, index: number, options: Uint8Array): void {
-  const message = new ByteWriter(32).u8(RECORD_OPTIONS_INDEX_TAG).varint(index).raw(options);
-  request.u8(PRODUCE_REQUEST_RECORD_OPTIONS_TAG).sized(message.bytes);
 }
 
 /** The fields of a ProduceRequest that follow these records. */

@@ -152,7 +152,7 @@ test("what a failed stream says of its batches is known: refused, not appended, 
   const open = { outcome: "unknown" };
   const dial = Object.assign(new Error("refused"), { code: "ECONNREFUSED" });
   for (const [error, expected] of [
-    [refusal("REQUEST_TOO_LARGE", "", { requestBytesMax: "1" }), { missing: all }],
+    [refusal("REQUEST_TOO_LARGE", "", { requestBytesMax: "100" }), { missing: all }],
     [refusal("RATE_LIMITED", ""), { missing: all }],
     [refusal("DRAINING", "", { batchNumber: "0" }), { refused: all }],
     [refusal("DRAINING", "", { batchNumber: "0", ...open }), { unknown: all }],

@@ -11,6 +11,7 @@ from ._gen.record_pb2 import READ_CONSISTENCY_LINEARIZABLE
 from ._gen.topic_service_pb2 import EraseDeletedKeysRequest, EraseDeletedKeysResponse
 from ._partitions import Layout, partition_name
 from ._producer import Producer
+from ._reasons import NEEDS_SMALLER_BATCH
 from ._records import NewRecord, encode_batch
 from ._selection import Selection
 from ._tasks import gather
@@ -52,6 +53,7 @@ class KeyDeletion:
             math.inf if erase_timeout is None else to_seconds(erase_timeout, "erase_timeout")
         )
         self._transport = transport
+        self._keys_max = _PAGE_KEYS
         self._count = 0
         self._keeps_history = False
 
@@ -115,11 +117,24 @@ class KeyDeletion:
                 request.topic = partition_name(self._selection.topic, page.partition)
             request.topic_id, request.page_token = page.topic_id, page.next_page_token
             if page.records:
-                batch = encode_batch(NewRecord.tombstone(one.record.key) for one in page.records)
-                batch.topic_id = page.topic_id
                 producer = producer or Producer(self._transport, request.topic)
-                await producer.send(batch, monotonic() + self._transport.timeout)
-            self._count += len(page.records)
+                await self._remove(producer, page)
             self._keeps_history |= page.keeps_history
             if not page.next_page_token:
                 return
+
+    async def _remove(self, producer: Producer, page: ListKeysResponse) -> None:
+        """Halve the batches for as long as the server finds them too large."""
+        keys = [one.record.key for one in page.records]
+        while part := keys[: self._keys_max]:
+            batch = encode_batch(map(NewRecord.tombstone, part))
+            batch.topic_id = page.topic_id
+            try:
+                await producer.send(batch, monotonic() + self._transport.timeout)
+            except LogError as error:
+                if error.may_be_done or len(part) == 1 or error.reason not in NEEDS_SMALLER_BATCH:
+                    raise
+                self._keys_max = (len(part) + 1) // 2
+            else:
+                del keys[: len(part)]
+                self._count += len(part)

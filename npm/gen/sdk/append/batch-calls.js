@@ -1,5 +1,7 @@
 // Generated from src/sdk/append/batch-calls.ts by "npm run generate -- code". Do not edit.
 import { concat, varintSize, viewOf, writeVarint } from "../../base/bytes.js";
+import { BatchLimits } from "../../client-core/append/batch-limits.js";
+import { WINDOW_BATCHES } from "../../client-core/append/batch-queue.js";
 import { FieldCursor } from "../../client-core/wire.js";
 import { ENVELOPE_HEAD_BYTES, messagesIn } from "../transport/envelopes.js";
 /**
@@ -8,42 +10,57 @@ import { ENVELOPE_HEAD_BYTES, messagesIn } from "../transport/envelopes.js";
  */
 export class BatchCalls {
     #sender;
+    #limits = new BatchLimits();
     /** A proxy may refuse a stream, and on a slow line several batches take too long for one call. */
     #isOneByOne = false;
     constructor(sender) {
         this.#sender = sender;
     }
-    /** @throws {LogError} */
+    /**
+     * Divides the batches that are too large for the server.
+     * @param batches is left with the records that were not appended
+     * @throws {LogError}
+     */
     append(batches, onAppended) {
-        const sender = this.#sender;
-        let count = 0;
-        const tell = (appended) => {
-            const batch = batches[count];
-            count += 1;
-            onAppended(appended, batch);
-        };
+        const [sender, limits] = [this.#sender, this.#limits];
+        const tell = (appended) => onAppended(appended, batches.shift());
         const endMs = sender.deadlineMs();
         return sender.inTurn(async () => {
             // A slow connection may delay these batches without limit. An outage may not.
             if (sender.isFailing && sender.calls.clock.monotonicMs() > endMs)
                 throw sender.expired();
-            for (const batch of batches)
-                sender.queue.push(batch);
-            if (batches.length > 1 && !this.#isOneByOne)
-                await this.#stream(tell);
-            while (count < batches.length) {
-                const appended = await sender.deliver();
+            while (batches.length > 0) {
+                for (let at = 0; at < Math.min(batches.length, WINDOW_BATCHES); at += 1)
+                    batches.splice(at, 1, ...limits.divide(batches[at]));
                 try {
-                    tell(appended);
+                    await this.#deliver(batches.slice(0, WINDOW_BATCHES), tell);
                 }
                 catch (thrown) {
-                    // The next caller would otherwise send the remaining batches in place of its own.
-                    const error = sender.calls.failureOf(thrown);
-                    sender.queue.giveUp(error);
-                    throw error;
+                    const [refused] = batches;
+                    if (!refused || !limits.learn(sender.calls.failureOf(thrown), refused))
+                        throw thrown;
                 }
             }
         });
+    }
+    async #deliver(batches, tell) {
+        const sender = this.#sender;
+        for (const batch of batches)
+            sender.queue.push(batch);
+        if (batches.length > 1 && !this.#isOneByOne)
+            await this.#stream(tell);
+        while (sender.queue.batches.length > 0) {
+            const appended = await sender.deliver();
+            try {
+                tell(appended);
+            }
+            catch (thrown) {
+                // The next caller would otherwise send the remaining batches in place of its own.
+                const error = sender.calls.failureOf(thrown);
+                sender.queue.giveUp(error);
+                throw error;
+            }
+        }
     }
     /** Never rejects. */
     async #stream(tell) {

@@ -1,8 +1,9 @@
 // Generated from src/sdk/append/batch-writer.ts by "npm run generate -- code". Do not edit.
 import { ByteWriter, concat, varintSize, writeVarint } from "../../base/bytes.js";
 import { BATCH_BYTES_MAX, BATCH_RECORDS_MAX } from "../../client-core/append/record-router.js";
+import { writeOptions } from "../../client-core/produce-request.js";
 import { NULL_VALUE, partsOf, toContent } from "../values/values.js";
-import { encodeOptions, writeOptions } from "./record-options.js";
+import { encodeOptions } from "./record-options.js";
 const UTF8 = new TextEncoder();
 /** Of a character of a string. */
 const UTF8_BYTES_MAX = 3;

@@ -1,8 +1,8 @@
 // Generated from src/sdk/append/bulk.ts by "npm run generate -- code". Do not edit.
 import { onAbort } from "../../base/abortable.js";
 import { checkKnown, wrongKind } from "../../base/option-names.js";
+import { recordsOf } from "../../client-core/append/batch-limits.js";
 import { WINDOW_BATCHES } from "../../client-core/append/batch-queue.js";
-import { FieldCursor } from "../../client-core/wire.js";
 import { toCount } from "../input.js";
 import { canceled, withMore } from "../log-error.js";
 import { CALL_OPTIONS, EACH_RECORD_ADVICE, inMiddleware, } from "../session.js";
@@ -98,9 +98,10 @@ class BulkRecord {
     options;
     isSent = false;
     isAppended = false;
-    constructor(chunk, bytes) {
+    constructor(chunk, bytes, options) {
         this.chunk = chunk;
         this.bytes = bytes;
+        this.options = options;
     }
     /** `appendAll` has its own limit, at which it waits instead of failing. */
     get memoryBytes() {
@@ -238,7 +239,6 @@ class Bulk {
     }
     async #append(batches) {
         const appender = this.#appender;
-        let sentCount = 0;
         if (appender.router.isAssuming && this.partition === undefined) {
             try {
                 return await this.#calls.append(batches, (appended, { recordCount }) => {
@@ -246,7 +246,6 @@ class Bulk {
                     if (count > 0)
                         this.#tally(ONLY, appended.firstOffset, count);
                     this.#doneCount += recordCount;
-                    sentCount += 1;
                 });
             }
             catch (thrown) {
@@ -259,7 +258,7 @@ class Bulk {
         this.#isRouting = true;
         if (appender.router.isAssuming)
             await appender.layouts();
-        for (const batch of batches.slice(sentCount)) {
+        for (const batch of batches) {
             if (this.isStopped)
                 return;
             const chunk = this.#split(batch);
@@ -274,22 +273,13 @@ class Bulk {
         // The records of an asynchronous source gather meanwhile, instead of making a batch each.
         await nextTurn();
     }
-    /** A batch has its records, and then the options of some, each of which begins with the index of its record. */
-    #split({ bytes, recordCount }) {
+    #split(batch) {
+        const { bytes, recordCount } = batch;
         const memoryBytes = bytes.length + recordCount * RECORD_OVERHEAD_BYTES;
         const endMs = this.#appender.sender.deadlineMs();
         const chunk = { bulk: this, records: [], memoryBytes, endMs, openCount: recordCount };
-        const [field, index] = [new FieldCursor(), new FieldCursor()];
-        field.reset(bytes);
-        for (let start = 0; field.next(); start = field.end) {
-            if (field.tag === /* PRODUCE_REQUEST_RECORDS_TAG */ 0x12) {
-                chunk.records.push(new BulkRecord(chunk, bytes.subarray(start, field.end)));
-                continue;
-            }
-            index.reset(bytes, field.start, field.end);
-            index.next();
-            chunk.records[index.safeInteger()].options = bytes.subarray(index.end, field.end);
-        }
+        for (const { field, options } of recordsOf(batch))
+            chunk.records.push(new BulkRecord(chunk, field, options));
         return chunk;
     }
     count(record, { offset, time, isDuplicate, partition = ONLY }) {

@@ -1,6 +1,7 @@
 // Generated from src/sdk/append/record-options.ts by "npm run generate -- code". Do not edit.
 /** The IDs and due times of records in a request, and the duplicates in its response. */
 import { ByteWriter } from "../../base/bytes.js";
+import { writeOptions } from "../../client-core/produce-request.js";
 import { encodeDuration, FieldCursor, numberIn } from "../../client-core/wire.js";
 import { invalid, toMs, toName } from "../input.js";
 const ID_LENGTH_MAX = 256;
@@ -45,11 +46,6 @@ export function toNotBeforeUs(notBefore) {
     if (Number.isSafeInteger(timeUs) && timeUs >= 0)
         return timeUs;
     throw invalid(notBefore, "notBefore", "a Date between the years 1970 and 2255");
-}
-/** Writes the options of the record at `index` as a field of a ProduceRequest. */
-export function writeOptions(request, index, options) {
-    const message = new ByteWriter(32).u8(/* RECORD_OPTIONS_INDEX_TAG */ 0x08).varint(index).raw(options);
-    request.u8(/* PRODUCE_REQUEST_RECORD_OPTIONS_TAG */ 0x6a).sized(message.bytes);
 }
 /** The fields of a ProduceRequest that follow these records. */
 export function optionFields(records) {

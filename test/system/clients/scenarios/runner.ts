@@ -268,6 +268,7 @@ class Run {
     const { urls } = this.#proxies;
     if (via === "addresses") return this.#listed?.urls ?? [];
     if (via === "tls") return [await this.#servers.tlsUrl()];
+    if (via === "limited") return [await this.#servers.limitedUrl()];
     if (via === "unarchived") return [await this.#servers.unarchivedUrl()];
     if (via === "released") return [await this.#servers.releasedUrl()];
     if (via === "proxy-first") return [...urls, ...this.#servers.urls];

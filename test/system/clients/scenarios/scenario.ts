@@ -61,7 +61,7 @@ export interface Outcome {
 /**
  * A request to a driver. `client` defaults to `main`, `topic` to `$topic`, and `group` to `workers`. `connect` gets the
  * administrator's token and a long `timeoutMs` unless it has its own, and takes `language` and `via`: `"dead-first"`, `"follower"`,
- * `"follower-first"`, `"proxy-first"` (then the servers' own addresses), `"released"`, `"stale"`, `"stale-first"`, `"tls"` or `"unarchived"`.
+ * `"follower-first"`, `"limited"`, `"proxy-first"` (then the servers' own addresses), `"released"`, `"stale"`, `"stale-first"`, `"tls"` or `"unarchived"`.
  */
 export interface Request extends Outcome, Fields {
   readonly op: string;

@@ -38,6 +38,7 @@ export class Servers {
   #tls: Promise<ServerProcess> | undefined;
   #unarchived: Promise<ServerProcess> | undefined;
   #released: Promise<ServerProcess> | undefined;
+  #limited: Promise<ServerProcess> | undefined;
   #other: Promise<ServerProcess> | undefined;
 
   private constructor(cluster: ClusterProcesses) {
@@ -141,6 +142,18 @@ export class Servers {
     return `http://${(await this.#released).address}`;
   }
 
+  /** Another server, which requires no token, and accepts only small batches and requests. */
+  async limitedUrl(): Promise<string> {
+    const limits = [
+      "--batch-records-max=20",
+      "--batch-bytes-max=8KiB",
+      "--request-bytes-max=64KiB",
+    ];
+    const flags = ["--sync", "none", ...limits];
+    this.#limited ??= ServerProcess.start(join(this.#cluster.dir, "data-limited"), { flags });
+    return `http://${(await this.#limited).address}`;
+  }
+
   /** @returns the address of another cluster, which has this topic and requires no token */
   async otherCluster(topic: string): Promise<string> {
     const flags = ["--sync", "none"];
@@ -225,8 +238,8 @@ export class Servers {
 
   async close(): Promise<void> {
     await this.log.close();
-    const killed = [this.#tls, this.#other, this.#unarchived, this.#released].map((one) =>
-      one?.then((server) => server.kill()),
+    const killed = [this.#tls, this.#other, this.#limited, this.#unarchived, this.#released].map(
+      (one) => one?.then((server) => server.kill()),
     );
     await Promise.all([this.#cluster.close(), ...killed]);
     if (this.hasFailures) console.log(`The logs of the servers are in ${this.#cluster.dir}/logs`);

@@ -1,15 +1,26 @@
 import {
   BATCH_RECORDS_MAX,
+  type NewRecord,
   numbered,
   plain,
   type Scenario,
   type Step,
+  valuesOf,
   warmUp,
 } from "../scenario.ts";
 
 const MANY = numbered("r", 300, 7);
 const BULK = numbered("bulk", 3_000);
 const OVER_LIMIT = numbered("r", BATCH_RECORDS_MAX + 500);
+const WITH_IDS: NewRecord[] = numbered("r", 400, 400).map((record) => ({
+  ...record,
+  id: record.value,
+}));
+/** Together, they exceed the smallest limit of a request. */
+const LONG_KEYS = numbered("l", 400).map(({ value = "" }) => ({
+  value,
+  key: `long/${value}`.padEnd(1_000, "."),
+}));
 const HALF_MIB = 2 ** 19;
 const UNREACHED = { kind: "log", mayBeDone: false };
 const REPLACE_TOPIC_OF_HELD_REQUEST: readonly Step[] = [
@@ -175,6 +186,38 @@ export const APPENDS: readonly Scenario[] = [
       { pauseMs: 1_000 },
       { request: "release" },
       { finish: "each", ok: { results: OVER_LIMIT.map((_, at) => ({ ok: { offset: at + 2 } })) } },
+    ],
+  },
+  {
+    name: "bulk calls adapt to the low limits of a server",
+    topic: false,
+    connect: { via: "limited", token: null },
+    steps: [
+      { op: "createTopic", ifExists: "fail", settings: {} },
+      { op: "appendAll", records: WITH_IDS, ok: { count: 400 } },
+      { op: "appendAll", records: WITH_IDS, ok: { count: 0, duplicateCount: 400 } },
+      { op: "appendAll", records: LONG_KEYS, ok: { count: 400 } },
+      { op: "read", values: valuesOf([...WITH_IDS, ...LONG_KEYS]) },
+      {
+        op: "latest",
+        keys: LONG_KEYS.map(({ key }) => key),
+        ok: { records: LONG_KEYS.map(({ value }) => ({ value })) },
+      },
+      { op: "deleteKeys", keyPrefix: "long/", ok: { count: 400 } },
+      {
+        op: "appendAll",
+        records: [...numbered("r", 30), { value: "large", size: 9_000 }],
+        error: { reason: "BATCH_TOO_LARGE", appendedCount: 30, mayBeDone: false },
+      },
+      { op: "addPartitions", total: 2 },
+      // The keys are in partition 0, so about half of these tombstones are copied.
+      {
+        op: "appendAll",
+        records: WITH_IDS.slice(0, 200).map(({ key }) => ({ key, isDeletion: true })),
+      },
+      { op: "listKeys", partition: 0, counts: true, ok: { count: 200 } },
+      { op: "deleteKeys", keyPrefix: "k" },
+      { op: "listKeys", values: [] },
     ],
   },
   {
