@@ -6,7 +6,6 @@ import { type HasLevel, LEVELS } from "../base/features.ts";
 import { countWorkers, stemOfMember } from "../base/member-names.ts";
 import { Serial } from "../base/serial.ts";
 import { GROUP_SETTINGS } from "../base/setting-definitions.ts";
-import { toOffset } from "../base/units.ts";
 import type { Replica } from "../raft/replica.ts";
 import {
   type EffectiveGroupSettings,
@@ -857,7 +856,7 @@ export class GroupsHandle implements PartitionGroups {
   /** Returns undefined for a corrupt record, so that the status can still show that it blocks the consumer group. */
   async #timeAt(offset: number): Promise<number | undefined> {
     try {
-      return await this.#led.replica.reader.appendTimeAt(toOffset(offset));
+      return await this.#led.replica.committedJobReader.appendTimeAt(offset);
     } catch (error) {
       if (hasReason(error, "STORE_CORRUPT")) return undefined;
       throw error;

@@ -30,6 +30,7 @@ import { LossCount } from "./delivery/loss-count.ts";
 import { type DelayHost, Releaser } from "./delivery/releaser.ts";
 import { GroupsHandle } from "./groups-handle.ts";
 import { JobsHandle } from "./jobs-handle.ts";
+import { Keeper, type KeepingTrim } from "./kept/keeper.ts";
 import { IdLookups } from "./keys/id-lookups.ts";
 import { type OffsetRange, UNKNOWN } from "./keys/key-query.ts";
 import { PartitionKeyedRecords, type SearchedPartition } from "./keys/keyed-records.ts";
@@ -139,6 +140,7 @@ export class PartitionHandle implements Partition {
   readonly usage: PartitionUsage;
   readonly groups: GroupsHandle;
   readonly jobs: JobsHandle;
+  readonly keeper: Keeper;
   readonly changes: PartitionChanges;
   /** See `definitions/id-base.ts`. */
   readonly idBase: number;
@@ -220,6 +222,7 @@ export class PartitionHandle implements Partition {
       deadLetterMemory: options.deadLetterMemory,
     });
     this.jobs = new JobsHandle(this.groups, this.delays, options.admitJobChange);
+    this.keeper = new Keeper(this.groups.led, raft);
   }
 
   get info(): TopicInfo {
@@ -577,8 +580,10 @@ export class PartitionHandle implements Partition {
     { caller }: Waiting = {},
     cause: TrimCause = { reason: "request" },
     isDue = () => true,
+    holders: KeepingTrim["holders"] = [],
   ): Promise<TrimResult> {
-    const lossCount = new LossCount(this.groups.led, beforeOffset);
+    const spared = holders.map(({ group }) => group);
+    const lossCount = new LossCount(this.groups.led, beforeOffset, spared);
     if (lossCount.needsRead) await lossCount.read(caller);
     const isCounted = this.#raft.isLeaderReady && !lossCount.needsRead;
     const losses = lossCount.end();
@@ -589,17 +594,16 @@ export class PartitionHandle implements Partition {
     const fromOffset = this.#replica.state.startOffset;
     if (!isDue()) return { firstOffset: fromOffset, droppedJobs: 0 };
     const options = { caller, makesRoom: true };
-    const command: ProposedCommand =
-      losses.length > 0
-        ? { kind: "trim-counted", beforeOffset, losses }
-        : { kind: "trim", beforeOffset };
+    let command: ProposedCommand = { kind: "trim", beforeOffset };
+    if (holders.length > 0) command = { kind: "trim-keeping", beforeOffset, losses, holders };
+    else if (losses.length > 0) command = { kind: "trim-counted", beforeOffset, losses };
     const { firstOffset, delayedCount = 0 } = await this.#propose(command, "trimmed", options);
     const lostCount = lostBefore.reduce((sum, [state, was]) => sum + state.overtaken - was, 0);
     // An earlier attempt of the same call may have dropped jobs.
     const mayRepeat =
       beforeOffset > 0 && beforeOffset <= fromOffset && lostBefore.some(([, was]) => was > 0);
     const droppedJobs = isCounted && !mayRepeat ? lostCount : undefined;
-    if (beforeOffset > fromOffset)
+    if (beforeOffset > fromOffset && firstOffset >= beforeOffset)
       this.#logger.info("Trimmed a topic", {
         topic: this.#entry.name,
         fromOffset,

@@ -1,8 +1,10 @@
 /* The leader's decision which records retention removes. It must not depend on which replica leads (ADR 76). */
+import { LEVELS } from "../../base/features.ts";
 import { longestRetention, type RetentionLimits } from "../../metadata/retention-defaults.ts";
 import { trimByAge, trimBySize } from "../../topics/cleanup/retention.ts";
-import { neededFrom } from "../../topics/groups/dead-letters/retention.ts";
+import { neededFrom, runnableFrom } from "../../topics/groups/dead-letters/retention.ts";
 import type { GroupState } from "../../topics/groups/state.ts";
+import type { Obstacle } from "../../topics/kept/keeper.ts";
 import type { TrimCause } from "../../topics/partition-handle.ts";
 import {
   differsMuch,
@@ -15,6 +17,20 @@ import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { ReplicaReports } from "./replica-reports.ts";
 
+/** Where the jobs that consumer groups keep have ended a trim. */
+interface Stop {
+  readonly offset: number;
+  readonly stop: Obstacle | "no-gain";
+}
+
+const OBSTACLES: Readonly<Record<Obstacle, string>> = {
+  "key-deleted": "its key was deleted, and it must not outlast the tombstone",
+  corrupt: "a record is corrupt",
+  "too-large": "its record is too large to be copied",
+  "too-many": "the partition keeps too many scattered dead letters",
+  "disk-full": "the disk has no space for its copy",
+};
+
 export class Trimmer {
   readonly #node: LocalNode;
   readonly #archiver: Archiver;
@@ -24,6 +40,8 @@ export class Trimmer {
   readonly #recording = new Set<number>();
   /** The IDs of the topics whose consumer groups hold back retention, and were reported. */
   readonly #held = new Set<number>();
+  /** Those of the calls that are in progress, by topic ID. */
+  readonly #stops = new Map<number, Stop>();
 
   constructor(node: LocalNode, archiver: Archiver) {
     this.#node = node;
@@ -39,7 +57,10 @@ export class Trimmer {
     if (!raft.isLeaderReady) return true;
     const running =
       this.#running.get(entry.id) ??
-      this.#trimByBoth(topic, reports).finally(() => this.#running.delete(entry.id));
+      this.#trimByBoth(topic, reports).finally(() => {
+        this.#running.delete(entry.id);
+        this.#stops.delete(entry.id);
+      });
     this.#running.set(entry.id, running);
     return await running;
   }
@@ -50,23 +71,26 @@ export class Trimmer {
     const byAge = await this.#trimByAge(topic, reports);
     const bySize = await this.#trimBySize(topic, reports);
     const wanted = Math.min(Math.max(byAge, bySize), state.stableOffset);
-    this.#reportHold(topic, wanted);
-    const due = Math.min(wanted, this.#keptByGroupsFrom(topic));
+    const stop = this.#stops.get(topic.entry.id);
+    this.#reportHold(topic, wanted, stop);
+    const due = Math.min(stop?.offset ?? wanted, this.#keptByGroupsFrom(topic));
     return due <= startOffset || state.startOffset > startOffset;
   }
 
   /** Logs when consumer groups begin to keep records below `wanted`, which retention would otherwise remove. */
-  #reportHold({ entry, machine: { state } }: LocalReplica, wanted: number): void {
-    const { clock, logger } = this.#node;
-    const heldFrom = (group: GroupState) => neededFrom(group, clock.wallUs());
+  #reportHold({ entry, machine: { state } }: LocalReplica, wanted: number, last?: Stop): void {
+    const obstacle = last?.stop === "no-gain" ? undefined : last?.stop;
+    const heldFrom = (group: GroupState) =>
+      obstacle ? neededFrom(group, this.#expiryTimeUs) : this.#heldByGroupFrom(group);
     const groups = wanted > state.startOffset ? state.groups.holdersBelow(wanted, heldFrom) : [];
     if (groups.length === 0) {
       this.#held.delete(entry.id);
     } else if (!this.#held.has(entry.id)) {
       this.#held.add(entry.id);
-      logger.warn("Consumer groups keep records beyond a topic's retention", {
+      this.#node.logger.warn("Consumer groups keep records beyond a topic's retention", {
         topic: entry.name,
         groups: groups.join(","),
+        ...(obstacle && { cause: `Retention cannot pass a dead letter: ${OBSTACLES[obstacle]}` }),
       });
     }
   }
@@ -109,7 +133,8 @@ export class Trimmer {
       retentionBytes,
       sizeBytes: totalBytesOf(sizes),
     } as const;
-    const wanted = trimBySize(sizes, retentionBytes, countedFrom);
+    // Kept copies must not push other records out.
+    const wanted = trimBySize(sizes, retentionBytes + state.kept.bytes, countedFrom);
     await this.#remove(replica, reports, wanted, cause);
     const kept = sizesWithin(sizes, state.startOffset, state.nextOffset);
     const mayRecord = !replica.raft.isDiskFull;
@@ -147,28 +172,32 @@ export class Trimmer {
     wanted: number,
     cause: TrimCause,
   ): Promise<void> {
-    const { state } = replica.machine;
+    const { state, copies } = replica.machine;
     const { startOffset } = state;
     if (wanted <= startOffset) return;
     // Full disks override the archive's hold, but never that of a consumer group (ADR 76).
     const isOutOfSpace = await reports.isOutOfSpace(replica);
     const heldFrom = isOutOfSpace ? this.#keptByGroupsFrom(replica) : this.#heldFrom(replica);
-    const beforeOffset = Math.min(wanted, heldFrom, state.stableOffset);
-    if (beforeOffset <= startOffset) return;
-    if (
-      !isOutOfSpace &&
-      !(await this.#archiver.offsets.confirm(replica, startOffset, beforeOffset))
-    )
+    const limit = Math.min(wanted, heldFrom, state.stableOffset);
+    if (limit <= startOffset) return;
+    if (!isOutOfSpace && !(await this.#archiver.offsets.confirm(replica, startOffset, limit)))
       return;
     const { settings } = state;
-    const isDue = () =>
+    const isAllowed = (beforeOffset: number) =>
       state.settings === settings &&
       this.#keptByGroupsFrom(replica) >= beforeOffset &&
-      (isOutOfSpace || !replica.machine.copies.holdsTrims);
-    if (!isDue()) return;
-    const { firstOffset } = await replica.handle.trim(beforeOffset, {}, cause, isDue);
+      (isOutOfSpace || !copies.holdsTrims);
+    if (!isAllowed(limit)) return;
+    const trim = await replica.handle.keeper.prepare(limit, this.#expiryTimeUs);
+    const { beforeOffset, holders, stop } = trim;
+    if (stop !== undefined && stop !== "paused")
+      this.#stops.set(replica.entry.id, { offset: beforeOffset, stop });
+    const isDue = () => isAllowed(beforeOffset) && trim.isDue();
+    if (beforeOffset <= startOffset || !isDue()) return;
+    const { firstOffset } = await replica.handle.trim(beforeOffset, {}, cause, isDue, holders);
     if (firstOffset < beforeOffset) return;
     this.#archiver.removed(replica, startOffset, beforeOffset, isOutOfSpace);
+    if (stop === "paused") await this.#remove(replica, reports, wanted, cause);
   }
 
   /** Records from here on stay, because consumer groups have not finished them or the archive does not have them. */
@@ -177,12 +206,21 @@ export class Trimmer {
   }
 
   #keptByGroupsFrom({ machine: { state } }: LocalReplica): number {
-    const { clock, clockWatch } = this.#node;
-    // No dead letter expires by a clock that may be wrong.
-    const retainedFrom = state.groups.retainedFrom(clockWatch.isTrusted ? clock.wallUs() : 0);
+    const heldFrom = state.groups.heldFrom(this.#heldByGroupFrom);
     // No consumer group has finished the records that are not due.
-    return retainedFrom === undefined
+    return heldFrom === undefined
       ? Number.POSITIVE_INFINITY
-      : Math.min(retainedFrom, state.delays.waiting.oldestOffset);
+      : Math.min(heldFrom, state.delays.waiting.oldestOffset);
+  }
+
+  readonly #heldByGroupFrom = (state: GroupState): number =>
+    this.#node.hasLevel(LEVELS.keptLetters)
+      ? runnableFrom(state)
+      : neededFrom(state, this.#expiryTimeUs);
+
+  /** No dead letter expires by a clock that may be wrong. */
+  get #expiryTimeUs(): number {
+    const { clock, clockWatch } = this.#node;
+    return clockWatch.isTrusted ? clock.wallUs() : 0;
   }
 }

@@ -8,7 +8,6 @@ import type {
 import type { FailureTolerance } from "../../base/failure-tolerance.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
-import { toOffset } from "../../base/units.ts";
 import { countBlocking } from "../../topics/groups/dead-letters/listing.ts";
 import { type Lag, lagOf, oldestLaggingOf } from "../../topics/groups/lag.ts";
 import type { GroupState } from "../../topics/groups/state.ts";
@@ -662,7 +661,7 @@ async function agesOf(open: LocalReplica, group: Group, nowUs: number): Promise<
   const first = machine.state.skipHidden(oldestLaggingOf(state), "originals");
   if (lagRecords === 0 || first >= machine.state.nextOffset) return { ...known, lag: 0 };
   if (oldestOpenOffset === first) return { ...known, lag: oldestOpen };
-  const firstUs = await machine.reader.appendTimeAt(toOffset(first));
+  const firstUs = await machine.committedJobReader.appendTimeAt(first);
   return { ...known, lag: secondsSince(firstUs) };
 }
 

@@ -7,7 +7,13 @@ import { KIB } from "../../base/units.ts";
 import type { KeyRange } from "../../storage/sorted-runs/run-format.ts";
 import { outOfRange } from "../definitions/errors.ts";
 import { ORDER_TOTAL } from "../definitions/settings.ts";
-import { type FoundCopy, findCopy, notBeforeOf } from "../delays/copies.ts";
+import {
+  type FoundCopy,
+  type FoundKept,
+  findCopy,
+  findKept,
+  notBeforeOf,
+} from "../delays/copies.ts";
 import type { JobAddress, JobCaller } from "../groups/jobs/job.ts";
 import type { Lane } from "../groups/lane.ts";
 import { copiesOf, recordsOfKey } from "../keys/key-format.ts";
@@ -52,6 +58,8 @@ interface Found {
   readonly copy: (FoundCopy & { readonly isEmpty: boolean }) | undefined;
   readonly isOriginal: boolean;
   readonly isTombstone: boolean;
+  /** It is set for a kept copy, which stands for the job at this offset. */
+  readonly keptOffset?: number;
 }
 
 /** @throws OFFSET_OUT_OF_RANGE, TOPIC_REPLACED, STORE_CORRUPT, FIELD_INVALID, and the errors of `LedGroups.group` */
@@ -75,6 +83,7 @@ export async function locate(
   // Some clients know times only in milliseconds.
   if (latestUs && (appendTimeUs ?? 0) >= latestUs + 1_000) throw otherRecord(groups, offset);
   if (found?.copy?.isEmpty) throw notAJob(groups, offset, found.copy.originalOffset);
+  if (found?.keptOffset !== undefined) throw notAJob(groups, offset, found.keptOffset);
   const isSkipped = found?.isTombstone && state.settings.skipsTombstones === 1;
   if (isSkipped && !delays.waiting.has(offset) && state.recordAt(offset) === undefined)
     throw skippedTombstone(groups, group, offset);
@@ -93,11 +102,11 @@ export async function locate(
 
 /** Returns the record as members get it, or an original. It is undefined if it is not committed or cannot be read. */
 export async function readJobRecord(
-  { state, uncommitted }: PartitionMachine,
+  { state, jobReader }: PartitionMachine,
   offset: number,
 ): Promise<StoredRecord | undefined> {
   if (state.transactions.countCommitted(offset, offset + 1) === 0) return undefined;
-  const record = await readRecord(uncommitted, offset);
+  const record = await readRecord(jobReader, offset);
   if (record !== undefined && isStreamRecord(record.bytes, 0, record.bytes.length))
     return undefined;
   const copy: FoundCopy = { originalOffset: 0, start: 0 };
@@ -110,12 +119,13 @@ export async function appendedOffsetOf(
   replica: PartitionMachine,
   offset: number,
 ): Promise<number | undefined> {
-  if (replica.state.delays.copies.nextFrom(offset) !== offset) return offset;
-  const record = await readRecord(replica.uncommitted, offset);
+  const { delays, startOffset } = replica.state;
+  const isKept = offset < startOffset;
+  if (!isKept && delays.copies.nextFrom(offset) !== offset) return offset;
+  const record = await readRecord(replica.jobReader, offset);
   const copy: FoundCopy = { originalOffset: 0, start: 0 };
-  return record && findCopy(record.bytes, 0, record.bytes.length, copy)
-    ? copy.originalOffset
-    : undefined;
+  if (record && findCopy(record.bytes, 0, record.bytes.length, copy)) return copy.originalOffset;
+  return isKept ? offset : undefined;
 }
 
 /** Returns the identity of a job, if {@link appendedOffsetOf} knows it. */
@@ -135,15 +145,23 @@ export async function hasCancellation(
 }
 
 async function readOne(
-  { uncommitted }: PartitionMachine,
+  { jobReader }: PartitionMachine,
   offset: number,
   order: number,
 ): Promise<Found | undefined> {
   const limits = { recordsMax: 1, bytesMax: KIB, endOffset: offset + 1 };
-  const run = await uncommitted.readKept(offset, limits);
+  const run = await jobReader.readKept(offset, limits);
   if (run === undefined || run.count === 0 || run.offsets[0] !== offset) return undefined;
   const [start, end] = [elementAt(run.starts, 0), elementAt(run.ends, 0)];
   if (isStreamRecord(run.bytes, start, end)) return undefined;
+  const kept: FoundKept = { jobOffset: 0, distance: 0, appendTimeUs: 0, start: 0 };
+  if (findKept(run.bytes, start, end, kept))
+    return {
+      ...describe(run, order),
+      copy: undefined,
+      isOriginal: false,
+      keptOffset: kept.jobOffset,
+    };
   const copy: FoundCopy = { originalOffset: 0, start: 0 };
   if (!findCopy(run.bytes, start, end, copy)) {
     const isOriginal = notBeforeOf(run.bytes, start, end) !== undefined;
@@ -152,6 +170,12 @@ async function readOne(
   const isEmpty = copy.start === end;
   const copied = select(run, () => copy.start);
   return { ...describe(copied, order), copy: { ...copy, isEmpty }, isOriginal: false };
+}
+
+/** As {@link readOne}, but a kept copy is replaced by its job. */
+async function readCopy(replica: PartitionMachine, offset: number, order: number) {
+  const found = await readOne(replica, offset, order);
+  return found?.keptOffset === undefined ? found : await readOne(replica, found.keptOffset, order);
 }
 
 function describe(run: RecordRun, order: number) {
@@ -197,7 +221,7 @@ async function findCopyOf(
     let failure: unknown;
     for (const offset of offsets.toReversed()) {
       // The index lists every corrupt record, which matters only if the copy is not found.
-      const found = await readOne(replica, offset, order).catch((error: unknown) => {
+      const found = await readCopy(replica, offset, order).catch((error: unknown) => {
         rethrowBug(error);
         failure = error;
       });
@@ -269,7 +293,7 @@ function notAJob(
 ): ProglogError {
   return new ProglogError(
     "FIELD_INVALID",
-    `Cannot use offset ${offset} of topic "${topic}": it is not a job, but stores a change of job ${printJobId(layout().index, originalOffset)}`,
+    `Cannot use offset ${offset} of topic "${topic}": it is not a job, but belongs to job ${printJobId(layout().index, originalOffset)}`,
     { metadata: { field: "offset" } },
   );
 }

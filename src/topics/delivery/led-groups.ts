@@ -68,7 +68,7 @@ export class LedGroups {
     this.#otherPartitions = otherPartitions;
     this.topic = topic;
     this.replica = replica;
-    this.reader = new GroupReader(replica);
+    this.reader = new GroupReader({ reader: replica.committedJobReader, state: replica.state });
     this.clock = clock;
     this.hasLevel = hasLevel;
     this.deadLetterMemory = deadLetterMemory;
@@ -85,8 +85,7 @@ export class LedGroups {
   *appendsInFlight(): Generator<RecordSpans, void, void> {
     for (const command of this.#raft.unapplied) {
       if (command.kind === "append") yield command.records;
-      else if (command.kind === "release" || command.kind === "change-delayed")
-        yield spansOf(command.copies);
+      else if ("copies" in command) yield spansOf(command.copies);
     }
   }
 

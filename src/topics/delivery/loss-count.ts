@@ -50,13 +50,14 @@ export class LossCount {
   readonly #unwatch: () => void;
   #hasEnded = false;
 
-  /** The caller must call {@link end}. */
-  constructor(groups: LedGroups, beforeOffset: number) {
+  /** The caller must call {@link end}. @param spared the names of consumer groups that lose nothing undelivered */
+  constructor(groups: LedGroups, beforeOffset: number, spared: readonly string[] = []) {
     this.#groups = groups;
     this.#beforeOffset = beforeOffset;
     this.#term = groups.leaderClock.term;
     const topic = groups.replica.state;
     for (const { name, state } of groups.isLed ? groups.table.all() : []) {
+      if (spared.includes(name)) continue;
       const { overtaken, passed, position, seekCount } = state;
       const range = passed.rangeBelow(Math.min(position, beforeOffset));
       if (range.startOffset >= beforeOffset) continue;

@@ -123,6 +123,11 @@ export class GroupState {
     return this.#data.lastTrimmedLetters;
   }
 
+  /** The group has lost or finished every job below this offset. It is below the topic's first offset if a trim has spared jobs. */
+  get firstKept(): number {
+    return this.#data.firstKept;
+  }
+
   /** The first offset that has been neither delivered nor passed. */
   get position(): number {
     return this.#data.position;

@@ -32,7 +32,8 @@ function dueJobAt(groups: LedGroups, state: GroupState, { kind, offset, lane }: 
   const isAhead = lane !== undefined && isUndelivered(state, offset, lane);
   const record = isAhead ? undefined : state.recordAt(offset);
   if (record !== undefined) return openJob(groups, state, record);
-  if (offset < startOffset) return unknown("removed");
+  const hasCopy = kind !== "missing" && offset >= state.firstKept;
+  if (offset < startOffset && !hasCopy) return unknown("removed");
   if (transactions.aborted.has(offset)) return unknown("aborted");
   if (transactions.countCommitted(offset, offset + 1) === 0) return unknown("open-transaction");
   if (isAhead) return waitingJob(groups, state, offset, lane, 0);

@@ -1,6 +1,5 @@
 /* Finds the oldest job of a consumer group that could start, on the leader. */
 import { hasReason } from "../../base/errors.ts";
-import { toOffset } from "../../base/units.ts";
 import { ORDER_TOTAL } from "../definitions/settings.ts";
 import type { LedGroups } from "../delivery/led-groups.ts";
 import { isCanceled, isUndelivered } from "../groups/jobs/progress.ts";
@@ -72,7 +71,7 @@ class WaitSearch {
       packed.letters.list("retried", 0, 1)[0]?.offset ?? Infinity,
     );
     if (returned < Infinity) {
-      const timeUs = await this.#groups.replica.reader.appendTimeAt(toOffset(returned));
+      const timeUs = await this.#groups.replica.committedJobReader.appendTimeAt(returned);
       // The time is 0 if the job has been trimmed meanwhile.
       if (timeUs > 0) this.#noteDue(timeUs);
     }

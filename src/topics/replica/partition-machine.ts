@@ -42,6 +42,7 @@ import { KeyEraser } from "../erasure/key-eraser.ts";
 import { SupersededRecords } from "../erasure/superseded-records.ts";
 import { TrimmedEraser } from "../erasure/trimmed-eraser.ts";
 import type { GroupCommand } from "../groups/commands.ts";
+import { JobReader } from "../kept/job-reader.ts";
 import { ConflictWindow } from "../keys/conflict-window.ts";
 import { IdIndex } from "../keys/id-index.ts";
 import type { KeyFiles } from "../keys/key-files.ts";
@@ -147,6 +148,9 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   readonly uncommitted: PartitionReader;
   /** Also reads erased records while the files have them. It is only for the key index and the conflict window. */
   readonly unfiltered: PartitionReader;
+  /** As {@link uncommitted} and {@link reader}, with the kept jobs below the first offset. */
+  readonly jobReader: JobReader;
+  readonly committedJobReader: JobReader;
   readonly changes = new PartitionChanges();
   readonly cutHooks = new CutHooks();
   readonly keys: KeyIndex;
@@ -194,6 +198,8 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.withKafkaOpen = new PartitionReader(options, this.erased, "with-kafka-open");
     this.uncommitted = new PartitionReader(options, this.erased, "uncommitted");
     this.unfiltered = new PartitionReader(options, undefined, "uncommitted");
+    this.jobReader = new JobReader(state, this.uncommitted, this.uncommitted);
+    this.committedJobReader = new JobReader(state, this.reader, this.uncommitted);
     this.keys = new KeyIndex({
       log,
       clock: options.clock,

@@ -158,6 +158,8 @@ const END_RESTORE_EXACT: Codec<
   read: (reader) => ({ startOffset: reader.varint(), ...END_RESTORE_ABOVE.read(reader) }),
 };
 
+const LOSSES = listOf(struct({ group: TEXT, total: INTEGER }));
+
 /** Commands that have an entry of their own. */
 const SINGLE_COMMANDS = {
   open: [2, struct({ producerId: TEXT })],
@@ -221,9 +223,17 @@ const SINGLE_COMMANDS = {
   /** Notes that the topic is read by key, so that every replica keeps its key index. */
   "index-keys": [32, struct({})],
   /** As `trim`, with the leader's count of the records that consumer groups lose (`delivery/loss-count.ts`). */
-  "trim-counted": [
-    33,
-    struct({ beforeOffset: INTEGER, losses: listOf(struct({ group: TEXT, total: INTEGER })) }),
+  "trim-counted": [33, struct({ beforeOffset: INTEGER, losses: LOSSES })],
+  /** Appends kept copies (`kept/table.ts`). It is ignored if an erasure has passed `seenOffset`. */
+  "keep-jobs": [55, struct({ seenOffset: INTEGER, copies: listOf(BYTES) })],
+  /** As `trim-counted`, but each of `holders` keeps its jobs from `keptFrom` on. It is ignored if one has moved back. */
+  "trim-keeping": [
+    56,
+    struct({
+      beforeOffset: INTEGER,
+      losses: LOSSES,
+      holders: listOf(struct({ group: TEXT, keptFrom: INTEGER })),
+    }),
   ],
   /** Makes the tombstones below `endOffset` erase the earlier records of their keys (`erasure-point.ts`). */
   "erase-keys": [34, struct({ endOffset: INTEGER })],
@@ -493,6 +503,8 @@ export function hasRestoredBlock(payload: Uint8Array): boolean {
 const MAKING_ROOM: ReadonlySet<string> = new Set([
   "trim",
   "trim-counted",
+  "trim-keeping",
+  "keep-jobs",
   "settings",
   "archived",
   "transaction",

@@ -13,6 +13,8 @@ export function refusalOfCommand(
   hasLevel: HasLevel,
   command: ProposedCommand,
 ): ProglogError | undefined {
+  if (command.kind === "keep-jobs" || command.kind === "trim-keeping")
+    return levelRefusal(hasLevel, LEVELS.keptLetters, "let retention pass a dead letter");
   return command.kind === "group" ? refusalOfGroupCommand(hasLevel, command.command) : undefined;
 }
 
@@ -42,6 +44,8 @@ function refusalOfGroupCommand(
 
 /** Refuses an archived state that a server of the previous release could not read. @throws FEATURE_LEVEL_LOW */
 export function needLevelOfState(hasLevel: HasLevel, archived: PartitionState): void {
+  if (archived.kept.isUsed)
+    needLevel(hasLevel, LEVELS.keptLetters, "restore a topic that has kept dead letters");
   for (const { settings, state } of archived.groups.all()) {
     if (settings.skipsTombstones !== undefined)
       needLevel(hasLevel, LEVELS.groupTombstones, "restore a queue that skips tombstones");

@@ -15,6 +15,7 @@ import type { GroupCommand } from "../groups/commands.ts";
 import type { JobEffects, RecentRequests } from "../groups/jobs/commands.ts";
 import type { KafkaOffsetTable } from "../groups/kafka-offsets.ts";
 import type { GroupOutcome, GroupTable, LeaderClock } from "../groups/table.ts";
+import type { KeptJobs } from "../kept/table.ts";
 import { latestTimeUs } from "../producers/id-clock.ts";
 import { KafkaProducerTable, refusalOfPlainBatch } from "../producers/kafka-producers.ts";
 import { clientIdOf } from "../producers/producer-owners.ts";
@@ -82,7 +83,7 @@ interface AppendedOutcome extends AppendedBatch {
   readonly duplicates?: readonly DuplicateRecord[] | undefined;
 }
 
-/** The outcome of a release. The copies are written at `firstOffset`; there are none if it was ignored. */
+/** The outcome of a release, or of `keep-jobs`. The copies are written at `firstOffset`; there are none if it was ignored. */
 interface DueOutcome {
   readonly kind: "due";
   readonly copies: readonly Uint8Array[];
@@ -90,6 +91,9 @@ interface DueOutcome {
   readonly appendTimeUs: number;
   readonly lostCount: number;
 }
+
+type Losses = CommandOf<"trim-counted">["losses"];
+type KeptFrom = ReadonlyMap<string, number>;
 
 /** With more resets, append times stay ahead of the clock: one more would not repair so many wrong clocks. */
 export const TIME_RESETS_MAX = 64;
@@ -358,6 +362,10 @@ export class PartitionState {
     return this.#data.delays;
   }
 
+  get kept(): KeptJobs {
+    return this.#data.kept;
+  }
+
   get streamRecords(): OffsetRanges {
     return this.#data.streamRecords;
   }
@@ -444,6 +452,10 @@ export class PartitionState {
         return this.#trim(command.beforeOffset, []);
       case "trim-counted":
         return this.#trim(command.beforeOffset, command.losses);
+      case "trim-keeping":
+        return this.#trimKeeping(command);
+      case "keep-jobs":
+        return this.#keepJobs(command);
       case "settings":
         this.#changeSettings(
           TOPIC_SETTING_TABLE.change(data.settings, command.changes, command.cleared),
@@ -518,7 +530,13 @@ export class PartitionState {
     const isSkipping = change.kind === "deliver" && hidesAny;
     const state = isSkipping ? data.groups.get(change.group)?.state : undefined;
     const from = state?.position ?? 0;
-    const outcome = data.groups.apply(change, clock, clockUs, data.staged, data.ids);
+    const outcome = data.groups.apply(
+      withinRecords(change, data.kept),
+      clock,
+      clockUs,
+      data.staged,
+      data.ids,
+    );
     state?.passed.skipped(this.#countUndeliverable(from, state.position));
     state?.passed.skipped(aborted.countBetween(from, state.position));
     if (effects && outcome.kind === "job-changed" && outcome.isChanged) this.#jobChanged(effects);
@@ -533,20 +551,31 @@ export class PartitionState {
   /** Whether it is ignored does not depend on the waiting records, which a lost checkpoint may have changed. */
   #release({ seenOffset, lost, copies, clockUs }: CommandOf<"release">): DueOutcome {
     const data = this.#data;
-    const firstOffset = data.nextOffset;
-    const appendTimeUs = Math.max(clockUs, data.lastAppendTimeUs ?? 0);
-    const outcome = { kind: "due", firstOffset, appendTimeUs } as const;
     // An erasure that the leader has not seen would miss the copies of its records.
     const isOutdated = Math.max(data.delays.copies.end, data.keyErasure.endOffset) > seenOffset;
-    if (isOutdated) return { ...outcome, copies: [], lostCount: 0 };
+    if (isOutdated) return this.#appendCopies([], clockUs);
+    const outcome = this.#appendCopies(copies, clockUs);
+    const lostCount = data.delays.drop(lost);
+    if (lostCount > 0) for (const { state } of data.groups.all()) state.loseDelayed(lostCount);
+    return { ...outcome, lostCount };
+  }
+
+  #keepJobs({ seenOffset, copies, clockUs }: CommandOf<"keep-jobs">): DueOutcome {
+    const isOutdated = this.#data.keyErasure.endOffset > seenOffset;
+    return this.#appendCopies(isOutdated ? [] : copies, clockUs);
+  }
+
+  #appendCopies(copies: readonly Uint8Array[], clockUs: number): DueOutcome {
+    const data = this.#data;
+    const firstOffset = data.nextOffset;
+    const appendTimeUs = Math.max(clockUs, data.lastAppendTimeUs ?? 0);
     for (const [at, copy] of copies.entries()) {
       data.delays.note(copy, 0, copy.length, firstOffset + at);
+      data.kept.note(copy, 0, copy.length, firstOffset + at);
     }
     data.nextOffset += copies.length;
     if (copies.length > 0) data.lastAppendTimeUs = appendTimeUs;
-    const lostCount = data.delays.drop(lost);
-    if (lostCount > 0) for (const { state } of data.groups.all()) state.loseDelayed(lostCount);
-    return { ...outcome, copies, lostCount };
+    return { kind: "due", firstOffset, appendTimeUs, copies, lostCount: 0 };
   }
 
   /** The entry's index makes the epoch higher than all earlier ones, also those of forgotten producers. */
@@ -767,7 +796,19 @@ export class PartitionState {
     data.settings = settings;
   }
 
-  #trim(beforeOffset: number, losses: CommandOf<"trim-counted">["losses"]): CommandOutcome {
+  #trimKeeping({ beforeOffset, losses, holders }: CommandOf<"trim-keeping">): CommandOutcome {
+    const { groups, startOffset } = this.#data;
+    const hasMoved = holders.some(({ group }) => {
+      const state = groups.get(group)?.state;
+      return state !== undefined && (state.isMoving || state.position < beforeOffset);
+    });
+    if (hasMoved) return { kind: "trimmed", firstOffset: startOffset };
+    const keptFrom = new Map(holders.map((one) => [one.group, one.keptFrom]));
+    return this.#trim(beforeOffset, losses, keptFrom);
+  }
+
+  /** @param keptFrom see `GroupTable.trim` */
+  #trim(beforeOffset: number, losses: Losses, keptFrom?: KeptFrom): CommandOutcome {
     const data = this.#data;
     const [firstOffset, nextOffset] = [data.startOffset, removableEndOf(data)];
     if (beforeOffset > nextOffset) {
@@ -775,7 +816,9 @@ export class PartitionState {
     }
     this.trimTo(beforeOffset);
     // Not in `trimTo`: entries between a capture and its trim are applied again, and must find the groups as they were.
-    const delayedCount = this.#trimGroups(beforeOffset, losses);
+    const delayedCount = this.#trimGroups(beforeOffset, losses, keptFrom);
+    if (keptFrom === undefined) data.kept.trim(beforeOffset);
+    else data.kept.trimKeeping(beforeOffset, Math.min(beforeOffset, ...keptFrom.values()));
     data.transactions.forgetAborted(beforeOffset);
     data.streamRecords.trim(beforeOffset);
     const outcome = { kind: "trimmed", firstOffset: data.startOffset } as const;
@@ -783,7 +826,7 @@ export class PartitionState {
   }
 
   /** Every consumer group also loses the delayed records that wait, but no other originals. @returns the number of waiting ones */
-  #trimGroups(beforeOffset: number, losses: CommandOf<"trim-counted">["losses"]): number {
+  #trimGroups(beforeOffset: number, losses: Losses, keptFrom?: KeptFrom): number {
     const { delays, groups, transactions } = this.#data;
     const totals = new Map(losses.map(({ group, total }) => [group, total]));
     for (const { name, state } of groups.all()) {
@@ -795,7 +838,7 @@ export class PartitionState {
       state.discountHidden(this.#countUndeliverable(state.position, beforeOffset));
       state.discountHidden(transactions.aborted.countBetween(state.position, beforeOffset));
     }
-    groups.trim(beforeOffset, totals);
+    groups.trim(beforeOffset, totals, keptFrom);
     const count = delays.isUnused ? 0 : delays.trim(beforeOffset);
     for (const { state } of groups.all()) state.loseDelayed(count);
     return count;
@@ -867,6 +910,12 @@ export class PartitionState {
     data.nextOffset = 0;
     return encodePartitionData(data, "replica");
   }
+}
+
+/** A trim can overtake a seek. A group that it has spared would then move to records that are gone. */
+function withinRecords(change: GroupCommand, { trimmedBefore }: KeptJobs): GroupCommand {
+  const isSeek = change.kind === "move-group" || change.kind === "rewind-group";
+  return isSeek && change.offset < trimmedBefore ? { ...change, offset: trimmedBefore } : change;
 }
 
 /** The setting, or its fallback: never a server's own default, since every replica must come to the same outcome. */
