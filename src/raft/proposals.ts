@@ -20,7 +20,7 @@ export interface ProposalOwner<O, C> {
   whenJournalled(): Promise<unknown>;
   proposeEntry(batch: Batch<O, C>, makesRoom: boolean): void;
   /** The reason why nothing can be proposed now; undefined when there is none. */
-  refusal(makesRoom: boolean): ProglogError | undefined;
+  refusal(makesRoom: boolean, headroomBytes?: number): ProglogError | undefined;
   /** The error for a command that has waited since that tick while no majority answered; undefined: one has. */
   silence(sinceTick: number): ProglogError | undefined;
 }
@@ -30,6 +30,7 @@ class Proposal<O, C> implements BudgetWaiter {
   readonly command: C;
   readonly bytes: number;
   readonly makesRoom: boolean;
+  readonly headroomBytes: number | undefined;
   readonly caller: Abortable | undefined;
   readonly span: Span | undefined;
   /** The node's tick when it was made. */
@@ -45,13 +46,14 @@ class Proposal<O, C> implements BudgetWaiter {
 
   constructor(
     command: C,
-    { bytes, makesRoom, caller, span }: ProposeOptions,
+    { bytes, makesRoom, headroomBytes, caller, span }: ProposeOptions,
     tick: number,
     queue: ProposalQueue<O, C>,
   ) {
     this.command = command;
     this.bytes = bytes;
     this.makesRoom = makesRoom === true;
+    this.headroomBytes = headroomBytes;
     this.caller = caller;
     this.span = span;
     this.tick = tick;
@@ -193,7 +195,7 @@ export class ProposalQueue<O, C> {
   admitted(proposal: Proposal<O, C>): void {
     this.#waiting.delete(proposal);
     this.#bytes += proposal.bytes;
-    const refusal = this.#owner.refusal(proposal.makesRoom);
+    const refusal = this.#owner.refusal(proposal.makesRoom, proposal.headroomBytes);
     if (refusal === undefined) this.#take(proposal);
     else this.reject([proposal], refusal);
   }

@@ -301,12 +301,12 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   propose(command: C, options: ProposeOptions): Promise<O> {
     const reason = options.caller?.reason;
     if (reason !== undefined) return Promise.reject(withOutcome(reason, "none"));
-    const makesRoom = options.makesRoom === true;
+    const { makesRoom = false, headroomBytes } = options;
     // If other commands wait to share an entry, this one joins them, and is refused with them if necessary.
     if (!this.#proposals.hasShared || makesRoom || this.#isDraining) {
       // Commands that were accepted before the drain are still proposed.
       const isRefusing = this.#isDraining && this.#lifecycle.stopReason === undefined;
-      const refusal = isRefusing ? draining() : this.refusal(makesRoom);
+      const refusal = isRefusing ? draining() : this.refusal(makesRoom, headroomBytes);
       if (refusal !== undefined) return Promise.reject(refusal);
     }
     const tooNew = this.#machine.levelRefusal(command);
@@ -314,7 +314,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     if (tooNew !== undefined)
       return Promise.reject(this.isLeaderReady ? tooNew : this.#notLeader());
     const noRoom = makesRoom ? undefined : this.#space?.refusal(this.#space.promisedBytes);
-    if (noRoom !== undefined) return Promise.reject(noRoom);
+    if (noRoom !== undefined && !this.#fitsHeadroom(headroomBytes)) return Promise.reject(noRoom);
     return this.#proposals.add(command, options, this.#node.tick);
   }
 
@@ -334,12 +334,10 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   }
 
   /** Proposes one entry with these commands. If the core accepts it, the journal has it on return. */
-  proposeEntry(batch: Batch<O, C>, makesRoom: boolean): void {
+  proposeEntry(proposals: Batch<O, C>, makesRoom: boolean): void {
     const refusal = this.refusal(makesRoom);
-    if (refusal !== undefined) {
-      this.#proposals.reject(batch, refusal);
-      return;
-    }
+    const batch = refusal === undefined ? proposals : this.#refuseMost(proposals, refusal);
+    if (batch.length === 0) return;
     const commands: C[] = [];
     for (const { command } of batch) commands.push(command);
     let payload: Uint8Array;
@@ -370,6 +368,15 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     if (!isAccepted) this.#proposals.reject(batch, this.#notLeader());
   }
 
+  /** @returns the commands that may use the disk's headroom, if only a lack of room is the reason. It rejects the others. */
+  #refuseMost(batch: Batch<O, C>, refusal: ProglogError): Batch<O, C> {
+    const { fitting = [], refused } = Object.groupBy(batch, ({ headroomBytes }) =>
+      headroomBytes === undefined || this.refusal(false, headroomBytes) ? "refused" : "fitting",
+    );
+    if (refused !== undefined) this.#proposals.reject(refused, refusal);
+    return fitting;
+  }
+
   /**
    * Proposes an entry to the core, which sees only the length of the payload.
    * @returns false if the core did not accept it
@@ -385,26 +392,34 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     }
   }
 
-  /** The reason why nothing can be proposed now; undefined when there is none. */
-  refusal(makesRoom: boolean): ProglogError | undefined {
+  /** The reason why nothing with these `ProposeOptions` can be proposed now; undefined when there is none. */
+  refusal(makesRoom: boolean, headroomBytes?: number): ProglogError | undefined {
     const { stopReason } = this.#lifecycle;
     if (stopReason !== undefined) return stopReason;
     if (this.isRecovering && this.isSole) {
       return diskFull("earlier entries in the journal have not been applied yet");
     }
-    const isJournalFull = this.#journal.isDiskFull;
     if (!this.#isLeader) {
-      const isFull = this.#isOnlyVoter && isJournalFull;
+      const isFull = this.#isOnlyVoter && this.#journal.isDiskFull;
       return isFull ? diskFull("there is no disk space for the journal") : this.#notLeader();
     }
     if (this.#writer.isHeld && !(makesRoom && this.#writer.mayUseReserve))
       return diskFull("the journal is full");
     if (makesRoom) return undefined;
-    if (!this.isDiskFull) return this.#space?.refusal(0);
+    const noRoom = this.isDiskFull ? this.#ownDiskFull() : this.#space?.refusal(0);
+    return noRoom === undefined || this.#fitsHeadroom(headroomBytes) ? undefined : noRoom;
+  }
+
+  #fitsHeadroom(bytes: number | undefined): boolean {
+    if (bytes === undefined || this.#machine.isDiskFull) return false;
+    return this.#space?.hasHeadroom(bytes) === true;
+  }
+
+  #ownDiskFull(): ProglogError {
     // A quiesced leader gets no ticks, and so would not transfer its leadership.
     if (!this.isSole) this.#unquiesce();
     return diskFull(
-      isJournalFull
+      this.#journal.isDiskFull
         ? "there is no disk space for the journal"
         : "there is no disk space for the topic's log",
     );

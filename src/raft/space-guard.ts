@@ -13,6 +13,9 @@ export interface NodeSpace {
   /** The smallest room of all nodes. */
   readonly leastRoomBytes: number;
   roomBytesOf(nodeId: string): number;
+  /** The room for commands that may use the headroom. It is at least 1 as long as the journal can be written. */
+  readonly spareBytes: number;
+  spareBytesOf(nodeId: string): number;
   /** Whether this node can store a leader's entries, and still has the space to take part in its cluster. */
   canStore(bytes: number): boolean;
 }
@@ -53,6 +56,15 @@ export class SpaceGuard {
     if (conf.voters.every((voter) => this.#roomOf(voter) > bytes)) return undefined;
     if (isMajority(conf, (voter) => this.#canTake(voter, bytes))) return undefined;
     return diskFull("too few of the topic's servers have free disk space");
+  }
+
+  /** Whether this node and a majority of the voters can take a command with these `ProposeOptions.headroomBytes`. */
+  hasHeadroom(bytes: number): boolean {
+    const { conf, partitionId } = this.#replica;
+    const canTake = (voter: number) =>
+      this.#space.spareBytesOf(this.#node.nodeOf(partitionId, voter) ?? "") > bytes &&
+      !this.#node.isDown(partitionId, voter);
+    return this.#space.spareBytes > bytes && isMajority(conf, canTake);
   }
 
   /** Whether a follower drops these payloads. It spends its last space only on entries that cannot be committed without it. */

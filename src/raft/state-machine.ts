@@ -74,6 +74,11 @@ export interface ProposeOptions {
    * for memory.
    */
   readonly makesRoom?: boolean;
+  /**
+   * Set for commands that let jobs run, so that retention can follow. They may use the disk's headroom (ADR 101). It is the
+   * size of the records that the command stores.
+   */
+  readonly headroomBytes?: number | undefined;
   /** The step of a trace that it is done for. */
   readonly span?: Span | undefined;
 }

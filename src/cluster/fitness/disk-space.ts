@@ -5,7 +5,7 @@
  * | space | what happens |
  * | --- | --- |
  * | free, above the *headroom* | This is the *room* for appends. The reserve file grows to the size of the headroom. |
- * | the headroom | The disk counts as full. Leaders refuse appends, but followers still store what they are sent. |
+ * | the headroom | The disk counts as full. Leaders refuse appends, but jobs still run, and followers store what they are sent. |
  * | the reserve file | It is released when a write finds no space, as when another program has filled the disk. |
  * | the last quarter of the reserve | Followers decline records, so that the catalogue can still be replicated. |
  */
@@ -54,6 +54,8 @@ export class DiskSpace implements NodeSpace {
   /** For each peer, the value of this server's `journal.written.bytes` at which the room that it has reported is used up. */
   readonly #peerLimits = new Map<string, number>();
   #leastPeerLimit = UNLIMITED;
+  /** The same for their {@link spareBytes}. A peer that has reported none has an entry only in `#peerLimits`. */
+  readonly #peerSpareLimits = new Map<string, number>();
   #checking: Promise<void> | undefined;
 
   constructor(options: DiskSpaceOptions) {
@@ -78,6 +80,29 @@ export class DiskSpace implements NodeSpace {
     return (this.#peerLimits.get(nodeId) ?? UNLIMITED) - this.#writtenBytes;
   }
 
+  /** Appends are refused a little before the room is used up. */
+  get isNearlyFull(): boolean {
+    return this.roomBytes <= this.#measured.headroomBytes;
+  }
+
+  get isAnyNearlyFull(): boolean {
+    return this.leastRoomBytes <= this.#measured.headroomBytes;
+  }
+
+  /** Records may take half of the headroom. The journal reuses its files, so entries without records need no free space. */
+  get spareBytes(): number {
+    const { journal, hasPeers } = this.#options;
+    // A single server can take back the entries that do not fit.
+    if (journal.isDiskFull || (hasPeers() && (journal.isOutOfSpace || !this.canStore(0)))) return 0;
+    return Math.max(1, Math.floor((this.#freeBytes - this.#measured.headroomBytes / 2) / COPIES));
+  }
+
+  spareBytesOf(nodeId: string): number {
+    if (nodeId === this.#options.server.nodeId) return this.spareBytes;
+    const limit = this.#peerSpareLimits.get(nodeId);
+    return limit === undefined ? this.roomBytesOf(nodeId) : Math.max(1, limit - this.#writtenBytes);
+  }
+
   canStore(bytes: number): boolean {
     return this.#leaves(COPIES * bytes, 1 / 4);
   }
@@ -93,6 +118,9 @@ export class DiskSpace implements NodeSpace {
     const roomBytes = vitals?.isFull ? 0 : vitals?.roomBytes;
     if (roomBytes === undefined) this.#peerLimits.delete(nodeId);
     else this.#peerLimits.set(nodeId, this.#writtenBytes + roomBytes);
+    if (vitals?.spareBytes)
+      this.#peerSpareLimits.set(nodeId, this.#writtenBytes + vitals.spareBytes);
+    else this.#peerSpareLimits.delete(nodeId);
     this.#leastPeerLimit = Math.min(...this.#peerLimits.values());
   }
 

@@ -74,7 +74,7 @@ export class FitnessMonitor implements NodeFitness {
     const unreached = this.#others.filter(
       (nodeId) => this.#options.network.isUp(nodeId) !== true || isLate(nodeId),
     );
-    const { isFull, roomBytes } = this.#options.space;
+    const { isFull, roomBytes, spareBytes } = this.#options.space;
     return {
       fitness: this.own,
       syncMs: Math.round(this.#disk.syncMs),
@@ -83,6 +83,7 @@ export class FitnessMonitor implements NodeFitness {
       unreached,
       isFull,
       roomBytes,
+      spareBytes,
       isStale: this.#options.isStale(),
     };
   }

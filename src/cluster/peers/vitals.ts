@@ -27,6 +27,8 @@ export interface Vitals {
   readonly isFull: boolean;
   /** The size of the entries for which it has room. Absent or infinite: that is not known. */
   readonly roomBytes?: number;
+  /** See `NodeSpace.spareBytes`. Absent or infinite: only `roomBytes` is known. */
+  readonly spareBytes?: number;
   /** See `../server-freshness.ts`. */
   readonly isStale?: boolean;
 }

@@ -7,7 +7,7 @@ import type { Reason } from "../../base/reasons.ts";
 import type { Replica } from "../../raft/replica.ts";
 import { refusalError, refuse } from "../definitions/errors.ts";
 import { GroupReader } from "../delays/views.ts";
-import type { DeliverCommand, GroupCommand } from "../groups/commands.ts";
+import { type DeliverCommand, endsHold, type GroupCommand } from "../groups/commands.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { Group, GroupOutcome, GroupTable, LeaderClock } from "../groups/table.ts";
 import type { PartitionMachine } from "../replica/partition-machine.ts";
@@ -189,7 +189,9 @@ export class LedGroups {
     };
     if (change.kind === "deliver") for (const watcher of this.#deliveryWatchers) watcher(change);
     const bytes = PROPOSAL_BYTES + offsetCount * OFFSET_BYTES;
-    const outcome = await this.#raft.propose({ kind: "group", command }, { bytes });
+    const headroomBytes = change.kind === "create-group" ? undefined : 0;
+    const options = { bytes, headroomBytes, makesRoom: endsHold(change) };
+    const outcome = await this.#raft.propose({ kind: "group", command }, options);
     if (outcome.kind === wanted) return outcome as OutcomeOf<K>;
     if (outcome.kind === "refused") throw refusalError(outcome, this.topic);
     throw new ProglogError(

@@ -163,12 +163,15 @@ export class Releaser implements PartitionDelays {
   #proposeChange(copies: readonly Uint8Array[], effects: JobEffects) {
     const seenOffset = this.#replica.state.nextOffset;
     const command = { kind: "change-delayed", seenOffset, copies, effects } as const;
-    return this.#raft.propose(command, { bytes: PROPOSAL_BYTES });
+    return this.#raft.propose(command, { bytes: PROPOSAL_BYTES, headroomBytes: PROPOSAL_BYTES });
   }
 
   #propose(seenOffset: number, copies: readonly Uint8Array[], lost: readonly number[]) {
     const bytes = copies.reduce((sum, { length }) => sum + length, PROPOSAL_BYTES);
-    return this.#raft.propose({ kind: "release", seenOffset, lost, copies }, { bytes });
+    return this.#raft.propose(
+      { kind: "release", seenOffset, lost, copies },
+      { bytes, headroomBytes: bytes },
+    );
   }
 
   /** Must be called when delayed records were appended or restored, and when the leader changes. */

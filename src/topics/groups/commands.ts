@@ -206,6 +206,12 @@ type GroupChange =
       readonly offsets: readonly number[];
     };
 
+/** Whether the command lets retention remove what a consumer group has held, so that it is needed on a full disk. */
+export function endsHold(command: GroupCommand): boolean {
+  if (command.kind !== "update-group") return command.kind === "delete-group";
+  return command.changes.holdsRetention === 0 || Boolean(command.changes.deadLetterHoldMs);
+}
+
 /** The index is the kind's number in the format. Numbers are never changed or reused. */
 const KINDS = [
   "tick",

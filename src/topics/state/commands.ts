@@ -26,7 +26,12 @@ import type { AllocatePayload } from "../../raft/payloads.ts";
 import { decodeBlock, type RecordBlock } from "../../storage/record-block.ts";
 import { type StoredSettingName, TOPIC_SETTING_TABLE } from "../definitions/settings.ts";
 import { ERASURE_RANGE } from "../delays/erasure.ts";
-import { type GroupCommand, readGroupCommand, writeGroupCommand } from "../groups/commands.ts";
+import {
+  endsHold,
+  type GroupCommand,
+  readGroupCommand,
+  writeGroupCommand,
+} from "../groups/commands.ts";
 import { JOB_EFFECTS } from "../groups/jobs/commands.ts";
 import { KAFKA_OFFSET_CHANGE } from "../groups/kafka-offsets.ts";
 import { NO_RECORDS } from "../records/runs.ts";
@@ -352,6 +357,7 @@ function decodeInDoubt(reader: ByteReader): DecodedEntry {
 
 /** True for commands that may stand in one entry. */
 export function canShare(command: ProposedCommand): boolean {
+  if (command.kind === "group") return !endsHold(command.command);
   return command.kind === "transaction" ? !command.isAlone : isSharing(command);
 }
 
@@ -513,7 +519,9 @@ const MAKING_ROOM: ReadonlySet<string> = new Set([
 /** True for an entry with only such commands. The payload may be malformed. */
 export function makesRoom(payload: Uint8Array): boolean {
   try {
-    return decodeEntry(payload).commands.every(({ kind }) => MAKING_ROOM.has(kind));
+    return decodeEntry(payload).commands.every((one) =>
+      one.kind === "group" ? endsHold(one.command) : MAKING_ROOM.has(one.kind),
+    );
   } catch {
     // Applying the entry reports the error.
     return false;
