@@ -168,19 +168,23 @@ test("the log names a blocking job and the remedy, but neither its key nor every
 });
 
 for (const count of [3, 200]) {
-  test(`${count} dead letters hold retention for the group's time, or while they block keys`, async (t) => {
+  test(`${count} dead letters are kept for the group's time, or while they block keys`, async (t) => {
     const queue = await start(t, { holdsRetention: 1, deadLetterHoldMs: 60_000 });
     await queue.retain(1_000);
-    const firstOffsetAfter = async (delayMs: number) => {
-      await queue.advance(delayMs);
-      return queue.topic().status().firstOffset;
+    const countsAfter = async (delayMs: number) => {
+      await queue.advance(delayMs - 10_000);
+      // A waiting worker moves the group past the copies.
+      await queue.work(OUTCOME_DONE);
+      await queue.advance(10_000);
+      const { deadLetters, overtakenRecords } = await queue.status();
+      return [deadLetters, overtakenRecords];
     };
     await queue.fail(count);
-    assert.equal(await firstOffsetAfter(90_000), 0);
+    assert.deepEqual(await countsAfter(90_000), [count, 0]);
+    assert.equal(queue.topic().status().firstOffset, count);
     await queue.groups().update("g", { continuesPastDeadLetters: 1 }, []);
     await queue.fail(count);
-    assert.equal(await firstOffsetAfter(40_000), count);
-    assert.equal(await firstOffsetAfter(40_000), 2 * count);
-    assert.equal((await queue.status()).overtakenRecords, 2 * count);
+    assert.deepEqual(await countsAfter(40_000), [count, count]);
+    assert.deepEqual(await countsAfter(40_000), [0, 2 * count]);
   });
 }
