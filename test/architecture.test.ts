@@ -381,6 +381,8 @@ const UNFILTERED_READERS = {
   "topics/jobs/erased-jobs.ts":
     "A job can follow an open transaction. It only tests whether a record exists.",
   "topics/erasure/key-eraser.ts": "It rewrites files, which also have aborted records.",
+  "topics/delivery/job-locator.ts":
+    "A job can follow an open transaction. It returns only committed records.",
   "topics/reading/reader.ts": "It is the filter.",
   "topics/replica/partition-machine.ts": "The key index and the conflict window cover all records.",
   "topics/cleanup/size-meter.ts": "It adds up the sizes of frames.",
@@ -395,7 +397,7 @@ const UNFILTERED_READERS = {
 };
 
 test("only the listed files read a topic without the filter of transactions", async () => {
-  const view = /\b(uncommitted|withKafkaOpen)\b(?! [a-z])/;
+  const view = /\b(uncommitted|withKafkaOpen|jobReader)\b(?! [a-z])/;
   const files =
     /\b(log|recent)\.read(Run|Frames|Batches|Entry|One)\(|\b(log|machine)\.stored\(|\breadPiece\(this\.#topic/;
   const found = [...(await sources())]

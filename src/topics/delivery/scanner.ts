@@ -90,7 +90,7 @@ export class Scanner {
     const { reader, replica } = this.#groups;
     return replica.backlogMemory.inTurn(async () => {
       const { position: endOffset } = state;
-      const from = Math.max(index.wantedFrom ?? 0, replica.jobReader.firstOffset);
+      const from = Math.max(index.wantedFrom ?? 0, replica.committedJobReader.firstOffset);
       const limits = {
         recordsMax: SEARCH_RECORDS_MAX,
         bytesMax: SCAN_BYTES_MAX,
