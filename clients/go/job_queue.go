@@ -42,8 +42,7 @@ type QueueOptions struct {
 	AfterDeadLetter AfterDeadLetter
 	// Lease is how long the jobs of a worker that has died wait. The default is 30 seconds.
 	Lease time.Duration
-	// Retention removes finished jobs that are older. An unfinished job is kept, and with it the later jobs of its
-	// partition. So is a dead letter: for this long after its failure, or while it blocks its key.
+	// Retention removes finished jobs that are older. Unfinished jobs and dead letters are kept.
 	// By default, all jobs are kept.
 	Retention time.Duration
 	// DecodeGrace is the age up to which a job that a worker cannot decode is left for a newer one, as by [UnknownJob].
@@ -79,7 +78,7 @@ func (o QueueOptions) check() *Error {
 func (o QueueOptions) groupSettings() GroupSettings {
 	settings := GroupSettings{
 		MaxAttempts: new(attemptsFor(o.RetryFor)), Lease: unlessZero(o.Lease), DecodeGrace: o.DecodeGrace,
-		HoldsRetention: unlessZero(o.Retention > 0), DeadLetterHold: unlessZero(o.Retention),
+		HoldsRetention: unlessZero(o.Retention > 0),
 		MaxConcurrency: unlessZero(o.MaxConcurrency), MaxRate: unlessZero(o.MaxRate), RatePeriod: unlessZero(o.RatePeriod),
 		SkipTombstones: o.SkipTombstones,
 	}
@@ -165,7 +164,6 @@ func (g *Group) compareQueue(found *pb.GroupSettings, options QueueOptions) {
 	compare("lease", flagValue(asked.Lease), flagValue(new(found.GetLease().AsDuration())))
 	compare("decode-grace", flagValue(asked.DecodeGrace), flagValue(new(found.GetDecodeGrace().AsDuration())))
 	compare("holds-retention", flagValue(asked.HoldsRetention), flagValue(new(found.GetHoldsRetention())))
-	compare("dead-letter-hold", flagValue(asked.DeadLetterHold), flagValue(new(found.GetDeadLetterHold().AsDuration())))
 	compare("max-concurrency", flagValue(asked.MaxConcurrency), fmt.Sprint(found.GetMaxConcurrency()))
 	compare("max-rate", flagValue(asked.MaxRate), fmt.Sprint(found.GetMaxRate()))
 	compare("rate-period", flagValue(asked.RatePeriod), flagValue(new(found.GetRatePeriod().AsDuration())))

@@ -12,7 +12,6 @@ interface Choices {
   readonly leaseMs: number | undefined;
   readonly decodeGraceMs: number | undefined;
   readonly holdsRetention: boolean | undefined;
-  readonly deadLetterHoldMs: number | undefined;
   readonly concurrencyMax: number | undefined;
   readonly rateMax: number | undefined;
   readonly ratePeriodMs: number | undefined;
@@ -41,7 +40,6 @@ export function groupWarning(
     ["leaseMs", "lease"],
     ["decodeGraceMs", "decode-grace"],
     ["holdsRetention", "holds-retention"],
-    ["deadLetterHoldMs", "dead-letter-hold"],
     ["concurrencyMax", "max-concurrency"],
     ["rateMax", "max-rate"],
     ["ratePeriodMs", "rate-period"],

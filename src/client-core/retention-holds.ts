@@ -19,7 +19,10 @@ function progressIn({ status, partitions }: Group): (GroupStatus | undefined)[] 
   return partitions.length === 0 ? [status] : partitions.map((one) => one.status);
 }
 
-/** Whether the oldest unfinished job of a partition is beyond a limit. For the size, it assumes records of equal size. */
+/**
+ * Whether the oldest unfinished job of a partition is beyond a limit. For the size, it assumes records of equal size.
+ * That job may be a dead letter, which holds nothing back, so with one only the wait of the other jobs counts.
+ */
 export function holdsBackRetention(found: GetTopicResponse, group: Group, nowMs: number): boolean {
   if (!group.effectiveSettings?.holdsRetention) return false;
   const { retentionAgeMs: ageMs, retentionBytes: bytes } = limitsOf(found.topic?.effectiveSettings);
@@ -27,6 +30,7 @@ export function holdsBackRetention(found: GetTopicResponse, group: Group, nowMs:
   return progressIn(group).some((progress, number) => {
     const status = statuses[number];
     if (progress?.oldestOpenTimeUnixUs === undefined || status === undefined) return false;
+    if (progress.asideRecords > 0) return Boolean(ageMs && (group.activity?.waitMs ?? 0n) > ageMs);
     if (ageMs && nowMs - Number(progress.oldestOpenTimeUnixUs) / 1_000 > ageMs) return true;
     const { firstOffset, nextOffset, diskBytes } = status;
     const share = Number(nextOffset - progress.oldestOpenOffset) / Number(nextOffset - firstOffset);

@@ -53,7 +53,6 @@ export async function createQueue(
         ratePeriod: wanted.ratePeriodMs,
         decodeGrace: wanted.decodeGraceMs,
         skipTombstones: skipsTombstones || undefined,
-        deadLetterHold: wanted.deadLetterHoldMs,
       }),
     });
   const found = await admin.getGroup(topic, group).then(
@@ -78,7 +77,6 @@ export async function createQueue(
       leaseMs: settings.lease,
       decodeGraceMs: settings.decodeGrace,
       holdsRetention: settings.holdsRetention,
-      deadLetterHoldMs: settings.deadLetterHold,
       concurrencyMax: settings.maxConcurrency,
       rateMax: settings.maxRate,
       ratePeriodMs: settings.ratePeriod,
@@ -127,7 +125,6 @@ function readOptions(options: QueueOptions) {
     attemptsMax,
     retentionMs,
     holdsRetention: retentionMs ? true : undefined,
-    deadLetterHoldMs: retentionMs || undefined,
     leaseMs: msOf("lease"),
     decodeGraceMs: msOf("decodeGrace"),
     partitions,

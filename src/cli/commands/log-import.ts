@@ -464,7 +464,7 @@ function warningsOf(
     warnings.push("the committed offsets of Kafka's consumer groups are not imported");
   if (orphanCount > 0) {
     warnings.push(
-      `skipped ${plural(orphanCount, "delayed record")} that only consumer groups could still receive`,
+      `skipped ${plural(orphanCount, "job")} that only consumer groups could still receive`,
     );
   }
   const revived = canceled.filter((offset) =>

@@ -61,14 +61,14 @@ export const QUEUE_CREATE: Command = serverCommand({
       .map((one) => ({ ...one, fallback: "on" })),
     flag(
       "--retention DURATION",
-      "Remove finished jobs that are older than this. An unfinished job is kept, and with it the later jobs of its partition. So is a dead letter: for this long after its failure, or while it blocks its key. By default, all jobs are kept.",
+      "Remove finished jobs that are older than this. Unfinished jobs and dead letters are kept. By default, all jobs are kept.",
     ),
     ...TOPIC_SETTINGS.flags.filter(({ name }) => name === "partitions"),
     OUTPUT_FLAG,
   ],
   details: [
     "The command creates only what is missing, so any number of processes can run it at every start. It never changes an existing topic or group, but warns if they differ from the flags, or if the group's retries are shorter.",
-    "The group starts at the oldest record. With --retention, it also has that --dead-letter-hold. To change it later, use `proglog queue update`.",
+    "The group starts at the oldest record. To change it later, use `proglog queue update`.",
   ],
   async call(server, input, context) {
     const [topic, name] = [input.argument("TOPIC"), input.argument("GROUP")];
@@ -129,10 +129,7 @@ function readFlags(input: CommandInput) {
   settings.maxAttempts = attemptsToLast(retryForMs, QUEUE_RETRY_DELAY_MS);
   if (policy !== undefined) settings.continuePastAside = policy === "continue";
   if (retentionMs !== undefined) topicSettings.retentionAge = durationFromMs(retentionMs);
-  if (retentionMs) {
-    settings.holdsRetention = true;
-    settings.deadLetterHold = durationFromMs(retentionMs);
-  }
+  if (retentionMs) settings.holdsRetention = true;
   return { retryForMs, retentionMs, settings, topicSettings };
 }
 
@@ -144,7 +141,6 @@ function compared(settings: GroupSettings) {
     leaseMs: settings.lease && durationMs(settings.lease),
     decodeGraceMs: settings.decodeGrace && durationMs(settings.decodeGrace),
     holdsRetention: settings.holdsRetention,
-    deadLetterHoldMs: settings.deadLetterHold && durationMs(settings.deadLetterHold),
     concurrencyMax: settings.maxConcurrency,
     rateMax: settings.maxRate,
     ratePeriodMs: settings.ratePeriod && durationMs(settings.ratePeriod),

@@ -2,7 +2,6 @@ import { create } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
 import { choice, duration } from "../../base/setting-types.ts";
-import { printDuration } from "../../base/units.ts";
 import { AFTER_DEAD_LETTER } from "../../client-core/queue-settings.ts";
 import { TopicSettingsSchema } from "../../gen/proglog/v1/topic_service_pb.ts";
 import { type Command, flag, OUTPUT_FLAG, resetFlag, withFlags, YES_FLAG } from "../command.ts";
@@ -46,8 +45,6 @@ export const QUEUE_UPDATE: Command = serverCommand({
     const retentionMs = input.read("retention", duration(TOPIC_SETTINGS.retentionAgeMs));
     const settings: Record<string, string> = {};
     if (policy !== undefined) settings[POLICY_SETTING] = policy === "continue" ? "on" : "off";
-    if (retentionMs !== undefined && !input.has("dead-letter-hold"))
-      settings["dead-letter-hold"] = printDuration(retentionMs);
     if (retentionMs && !input.has("holds-retention")) settings["holds-retention"] = "on";
     const topic = input.argument("TOPIC");
     const request =

@@ -78,8 +78,7 @@ async function examineHolds(
   topic: string,
   groups: readonly Group[],
 ): Promise<Diagnosis[]> {
-  // Dead letters that hold retention have their own finding.
-  const lagging = groups.filter(({ status }) => status?.lagRecords && !status.asideRecords);
+  const lagging = groups.filter(({ status }) => status?.lagRecords);
   if (lagging.length === 0) return [];
   const found = await getTopic(server, { topic });
   return lagging.flatMap((group) => {
@@ -117,7 +116,7 @@ async function examineGroup(
     const fix = `Start a worker, or check its log. For details, run proglog queue get ${topic} ${name}.`;
     found.push(warning("workers", `${subject} has waiting jobs and no worker`, fix));
   }
-  const { asideRecords, blockingAsideRecords, jobCounts } = status;
+  const { blockingAsideRecords, jobCounts } = status;
   if (blockingAsideRecords) {
     const partition = group.partitions.find((one) => one.status?.blockingAsideRecords)?.partition;
     const letter = await findBlocking(server, group, partition);
@@ -137,18 +136,6 @@ async function examineGroup(
         CHECK,
         `${subject} has ${plural(blockingAsideRecords, "key")} blocked by dead letters${example}${waiting}`,
         `${remedy} To let keys continue out of order, run proglog queue update ${topic} ${name} --after-dead-letter continue.`,
-      ),
-    );
-  }
-  const holdingCount = effectiveSettings?.deadLetterHold?.seconds
-    ? blockingAsideRecords
-    : asideRecords;
-  if (holdingCount && hasRetention && effectiveSettings?.holdsRetention) {
-    found.push(
-      warning(
-        CHECK,
-        `${subject} holds back retention with ${plural(holdingCount, "dead letter")}`,
-        resolve,
       ),
     );
   }

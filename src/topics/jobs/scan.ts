@@ -33,12 +33,16 @@ export async function scan(
   let next = from;
   // The first job usually ends the scan.
   for (let count = 0, bytes = 0, recordsMax = 1; ; recordsMax = RECORDS_MAX - count) {
-    next = replica.state.skipHidden(Math.max(next, replica.committedJobReader.firstOffset), "originals");
+    next = replica.state.skipHidden(
+      Math.max(next, replica.committedJobReader.firstOffset),
+      "originals",
+    );
     if (next >= endOffset || count >= RECORDS_MAX || bytes >= BYTES_MAX) return next;
     const limits = { recordsMax, bytesMax: BYTES_MAX, endOffset };
     const reading = replica.backlogMemory.inTurn(() => reader.readRun(next, limits));
     const run = await reading.catch((error: unknown) => {
-      if (!hasReason(error, "STORE_CORRUPT") && next >= replica.committedJobReader.firstOffset) throw error;
+      if (!hasReason(error, "STORE_CORRUPT") && next >= replica.committedJobReader.firstOffset)
+        throw error;
     });
     if (run === undefined || run.resumeOffset <= next) return next;
     for (let at = 0; at < run.count; at += 1) {

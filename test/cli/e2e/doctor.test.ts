@@ -100,9 +100,9 @@ test("doctor names a key that a dead letter blocks, and a command that frees it"
   await run("group create mails g --max-attempts 1 --holds-retention on");
   await run("produce mails --key ann\x1b -m first -m second");
   await run("consume mails --group g --exec", "exit 1");
-  const [blocked, retention] = await examine();
+  const [blocked, ...others] = await examine();
   assert.match(blocked?.what ?? "", /has 1 key blocked by dead letters, such as "ann\\u001b"/);
-  assert.match(retention?.what ?? "", /holds back retention with 1 dead letter/);
+  assert.deepEqual(others, []);
   await run(/^Run proglog (.*?),/.exec(blocked?.fix ?? "")?.[1] ?? "");
   assert.deepEqual(await examine(), []);
 });

@@ -20,7 +20,6 @@ _FLAGS = {
     "lease": "lease",
     "decode_grace": "decode-grace",
     "holds_retention": "holds-retention",
-    "dead_letter_hold": "dead-letter-hold",
     "max_concurrency": "max-concurrency",
     "max_rate": "max-rate",
     "rate_period": "rate-period",
@@ -86,7 +85,7 @@ class QueuePlan:
                 self._chosen[name] = to_seconds(duration, name)
         self._retention = None if retention is None else to_seconds(retention, "retention")
         if self._retention:
-            self._chosen.update(holds_retention=True, dead_letter_hold=self._retention)
+            self._chosen["holds_retention"] = True
 
     def limit(self, concurrency: int | None, rate: int | None, period: Duration | None) -> None:
         """Add the limits for all workers together."""

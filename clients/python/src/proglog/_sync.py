@@ -132,9 +132,8 @@ class Log(Handle):
             after_dead_letter: With "continue", the later jobs of a dead letter's key run. With
                 "block", the default, they wait until it is retried or skipped.
             lease: How long the jobs of a worker that has died wait. The default is 30 seconds.
-            retention: Finished jobs are removed once they are older than this. An unfinished job is
-                kept, and with it the later jobs of its partition. So is a dead letter: for this
-                long after its failure, or while it blocks its key. By default, all jobs are kept.
+            retention: Finished jobs are removed once they are older than this. Unfinished jobs and
+                dead letters are kept. By default, all jobs are kept.
             decode_grace: Up to this age, a job that a worker cannot decode is left for a newer one,
                 and uses no attempt. The default is 15 minutes. With 0, it gets five attempts.
             max_concurrency: How many jobs may run at once, in all workers together. Like

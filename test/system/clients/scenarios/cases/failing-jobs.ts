@@ -112,7 +112,7 @@ export const FAILING_JOBS: readonly Scenario[] = [
           continuePastDeadLetters: true,
           lease: 7_000,
           holdsRetention: true,
-          deadLetterHold: 50_000,
+          deadLetterHold: 0,
           decodeGrace: 0,
           maxConcurrency: 3,
           maxRate: 600,
@@ -131,7 +131,7 @@ export const FAILING_JOBS: readonly Scenario[] = [
       logged(),
       { op: "createQueue", group: "plain", ...OPTIONS, retentionMs: 40_000 },
       logged(
-        "proglog queue update \\S+ plain --after-dead-letter continue --lease 7s --decode-grace 0s? --dead-letter-hold 40s --max-concurrency 3 --max-rate 600 --rate-period 30s",
+        "proglog queue update \\S+ plain --after-dead-letter continue --lease 7s --decode-grace 0s? --max-concurrency 3 --max-rate 600 --rate-period 30s",
         "proglog queue update \\S+ plain --retention 40s",
       ),
       {
