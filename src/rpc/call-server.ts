@@ -32,6 +32,9 @@ export interface CallServerOptions
 /** Without these fields, nginx and proxies that compress hold back the messages of a stream. */
 const STREAM_FIELDS = { "cache-control": "no-transform", "x-accel-buffering": "no" } as const;
 
+/** Without this field, a shared cache may answer a GET with an outdated or erased record, or with that of another caller. */
+const GET_FIELDS = { "cache-control": "no-store" } as const;
+
 /**
  * Passes calls of all protocols to the services, on one of two paths. The fast path ({@link FastCall}) serves
  * the uncompressed POST requests of the usual clients; Connect's library ({@link serveWithLibrary}) serves all
@@ -92,7 +95,8 @@ export class CallServer {
   handle(stream: HttpStream, path: string, added?: Fields): boolean {
     const route = this.#routes.get(path);
     if (route === undefined) return false;
-    const fields = route.isStreaming && !route.isPeer ? { ...added, ...STREAM_FIELDS } : added;
+    let fields = route.isStreaming && !route.isPeer ? { ...added, ...STREAM_FIELDS } : added;
+    if (stream.method === "GET") fields = { ...fields, ...GET_FIELDS };
     // Calls of other servers are binary, and are served on the fast path only.
     // Only the library's path checks a query.
     const isFast = route.isPeer ? !isJson(stream) : this.#isFast && stream.target === path;

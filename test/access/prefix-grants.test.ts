@@ -146,9 +146,10 @@ for (const server of SERVERS) {
     for (const deletable of [false, true]) {
       const { records } = await ann.listKeys({ topic, key: encodeText("ann"), deletable });
       assert.deepEqual(keysOf(records), ["ann"]);
-      for (const fields of [{ key: encodeText("bob") }, { keyPrefix: encodeText("ann") }, {}])
+      for (const fields of [{ key: encodeText("bob") }, { keyPrefix: encodeText("ann") }])
         await failsWith(ann.listKeys({ topic, deletable, ...fields }), "ACCESS_DENIED");
     }
+    await failsWith(ann.listKeys({ topic }), "ACCESS_DENIED");
   });
 
   test(`a list that resumes at an offset has only the caller's keys ${at}`, async () => {

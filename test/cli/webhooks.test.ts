@@ -309,6 +309,21 @@ test("neither a receiver that is down nor SIGINT uses an attempt", async () => {
   assert.equal((await run("consume down --group g")).stdout, "a\n");
 });
 
+test("credentials go to another machine in plain text only with --post-insecure", async () => {
+  // The topic stays empty, so the command sends nothing.
+  await run("queue create unsent g");
+  const command = (headers: string, scheme = "http") =>
+    `consume unsent --group g --post ${scheme}://receiver.invalid --post-headers ${file("sent", headers)}`;
+  for (const name of ["Authorization", "X-Api-Key"]) {
+    const { stderr } = await run(command(`Content-Type: a/b\n${name}: secret`), 2);
+    assert.match(stderr, new RegExp(`header ${name} to .* in plain text`, "i"));
+    assert.doesNotMatch(stderr, /secret/);
+  }
+  await run(command("Content-Type: a/b"));
+  await run(command("Authorization: secret", "https"));
+  await run(`${command("Authorization: secret")} --post-insecure`);
+});
+
 test("invalid flags are refused without showing secrets", async () => {
   const { url } = await receiver(() => {});
   const withHeaders = (name: string, text: string) =>

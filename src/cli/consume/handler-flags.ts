@@ -37,6 +37,10 @@ export const HANDLER_FLAGS = [
     `File with additional headers for --post, one \`Name: value\` per line. Alternatively, put the lines themselves in ${HEADERS_VARIABLE}.`,
   ),
   flag(
+    "--post-insecure",
+    "Allow --post-headers to send credentials to another machine over http://, for a network that you trust.",
+  ),
+  flag(
     "--post-record-headers NAME,...",
     "Pass on these headers of each record with --post. A name that ends in `*` is a prefix.",
     { isRepeatable: true },
@@ -102,6 +106,9 @@ export async function readHandling(
   };
 }
 
+/** Receivers choose their own names for credentials, so any other header may be one. */
+const PUBLIC_HEADER = /^(?:accept(?:-.+)?|content-.+|user-agent)$/;
+
 /** The errors do not quote the URL or a header's value, which may be secrets. */
 async function readWebhook(input: CommandInput, context: CommandContext): Promise<Webhook> {
   const given = input.value("post") ?? "";
@@ -119,9 +126,11 @@ async function readWebhook(input: CommandInput, context: CommandContext): Promis
     );
   }
   const headers = await readHeaders(input.value("post-headers"), context);
-  if (Object.keys(headers).length > 0 && url.protocol === "http:" && !isOnThisMachine(text)) {
-    context.say(
-      `Warning: sending the headers to ${url.origin} in plain text, where they can be intercepted. Use https://`,
+  const secret = Object.keys(headers).find((name) => !PUBLIC_HEADER.test(name));
+  const isExposed = url.protocol === "http:" && !isOnThisMachine(text);
+  if (secret !== undefined && isExposed && !input.has("post-insecure")) {
+    throw new UsageError(
+      `Cannot send the header ${secret} to ${url.origin} in plain text, where it can be intercepted: use https://, or add --post-insecure if you trust the network`,
     );
   }
   const signingKeys = await readSigningKeys(input.value("post-secret-file"), context);

@@ -2,6 +2,7 @@ import {
   type DescEnum,
   type DescField,
   type DescMessage,
+  type JsonObject,
   type JsonValue,
   ScalarType,
 } from "@bufbuild/protobuf";
@@ -106,6 +107,22 @@ function checkJson(desc: DescMessage, value: JsonValue, path: string, walk: Walk
       throw typeError(place, `a list${items ?? ""}`, content);
     }
   }
+  const filters = FILTERS.get(desc.typeName);
+  if (filters !== undefined) checkFilters(filters, value, prefix);
+}
+
+/** The fields without which a request selects the records of all keys, by both of their names. */
+const FILTERS: ReadonlyMap<string, readonly string[]> = new Map([
+  ["proglog.v1.ConsumeRequest", ["key"]],
+  ["proglog.v1.ConsumeStreamRequest", ["key"]],
+  ["proglog.v1.ListKeysRequest", ["key", "key_prefix", "keyPrefix"]],
+]);
+
+/** A filter that is present but empty usually comes from a variable without a value. Only JSON can show the difference. */
+function checkFilters(filters: readonly string[], value: JsonObject, prefix: string): void {
+  const given = filters.filter((name) => Object.hasOwn(value, name));
+  if (given.length === 0 || given.some((name) => value[name])) return;
+  throw fieldError(prefix + given[0], "it is empty; to select all keys, omit the field");
 }
 
 /** Errors about settings print durations as the command line takes them, such as `7d`. */

@@ -34,6 +34,9 @@ export const LIST_KEYS_METHOD: UnaryMethod<ListKeysRequest, ListKeysResult> = {
       throw fieldError("key", "it cannot be used together with key_prefix");
     const selector = key.length > 0 ? { key } : { key: keyPrefix, isPrefix: true };
     const list = { selector, isForDeletion: deletable };
+    const resumed = resumedAt(message);
+    if (deletable && selector.key.length === 0)
+      throw fieldError("key_prefix", "a key or a prefix is required when deletable is set");
     const place = pageToken === "" ? undefined : readPlace(pageToken, list);
     return {
       ...list,
@@ -42,7 +45,7 @@ export const LIST_KEYS_METHOD: UnaryMethod<ListKeysRequest, ListKeysResult> = {
       topicId: place?.topicId ?? Number(message.topicId),
       consistency: toConsistency(message.consistency),
       pageSize,
-      position: resumedAt(message) ?? place,
+      position: resumed ?? place,
       omitsValues: message.omitValues,
       sizes: sizesFor(call),
     };

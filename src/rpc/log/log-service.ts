@@ -32,6 +32,7 @@ import type { Selection } from "../../service/log/selection.ts";
 import type { RecordSlice, ResponseSizes } from "../../service/log/slices.ts";
 import type { SliceSource, TailRequest, TailResult } from "../../service/log/tail.ts";
 import { TAIL } from "../../service/log/tail.ts";
+import { fieldError } from "../../service/request-errors.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import { encodeRecords } from "../../topics/records/record.ts";
 import type { Acknowledgement } from "../../topics/topics.ts";
@@ -198,6 +199,8 @@ function toSelection(
   sizes: ResponseSizes,
 ): Filtered<Selection> {
   const { key, direction } = message;
+  if (message.keyIsPrefix && key.length === 0)
+    throw fieldError("key", "a value is required when key_is_prefix is set");
   return {
     topic: message.topic,
     topicId: Number(message.topicId),

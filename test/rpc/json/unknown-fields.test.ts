@@ -53,7 +53,7 @@ test("a read refuses the filter of another method, and lists its own fields", as
     assert.equal(response.status, 400);
     assert.match(await response.text(), new RegExp(`${field}.*expected one of .*${right}`));
   }
-  const served = await post(port, { body: read({ key: "", max_records: 1 }) });
+  const served = await post(port, { body: read({ key: "YQ==", max_records: 1 }) });
   assert.equal(served.status, 200, await served.text());
 });
 

@@ -28,14 +28,14 @@ const offsetsOf = (records: readonly ConsumedRecord[]) =>
 const keysOf = (records: readonly ConsumedRecord[]) =>
   records.map((one) => Buffer.from(one.record?.key ?? []).toString());
 
-const byPrefix = (prefix: string) => ({ topic, key: text(prefix), keyIsPrefix: true });
+const byPrefix = (prefix: string) => ({ topic, key: text(prefix), keyIsPrefix: prefix !== "" });
 
 async function readAll(log: Log, prefix: string, isNewestFirst: boolean, maxRecords: number) {
   const direction = isNewestFirst ? ReadDirection.NEWEST_FIRST : ReadDirection.UNSPECIFIED;
   const request = { ...byPrefix(prefix), direction, maxRecords };
   const found: ConsumedRecord[] = [];
   for (let page = await log.consume(request); ;) {
-    assert.equal(page.filteredByPrefix, true);
+    assert.equal(page.filteredByPrefix === true, prefix !== "");
     found.push(...page.records);
     if (page.resumeOffset === (isNewestFirst ? 0n : page.highWatermark)) return found;
     page = await log.consume({ ...request, start: { case: "offset", value: page.resumeOffset } });

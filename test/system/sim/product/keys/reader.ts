@@ -221,7 +221,7 @@ export class KeyReader {
     if (tails) await this.#tail(topic, prefix, readOffset);
     if (cleanOffset > 0n)
       await this.#checkTrimNoticed(topic, prefix, listed, readOffset, cleanOffset);
-    if (request.omitValues) await this.#checkDeletable(topic, prefix, listed);
+    if (request.omitValues && prefix !== "") await this.#checkDeletable(topic, prefix, listed);
     return undefined;
   }
 
