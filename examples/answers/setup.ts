@@ -30,8 +30,8 @@ const hasToken = (await admin.listTokens()).some(({ name }) => name === "chat-ba
 if (hasToken) await admin.revokeToken("chat-backend");
 const { secret } = await admin.createToken("chat-backend", {
   grants: [
-    { actions: ["produce", "read"], topic: "chats" },
-    { actions: ["produce", "consume"], topic: "prompts" },
+    { actions: ["read", "append", "delete"], topic: "chats" },
+    { actions: ["append", "delete", "consume"], topic: "prompts" },
   ],
 });
 console.log(secret);

@@ -105,6 +105,13 @@ export function withDelete(grant: Grant): Grant {
     : grant;
 }
 
+/** The reverse of {@link withDelete}. */
+export function withoutImpliedDelete(grant: Grant): Grant {
+  return hasAction(grant, "produce")
+    ? { ...grant, actions: grant.actions & ~ACTIONS.delete }
+    : grant;
+}
+
 /** What a grant permits to anonymous callers and end users, who must not control the consumer groups that others rely on. */
 export function forPublic(grant: Grant): Grant {
   if (!hasAction(grant, "consume")) return grant;

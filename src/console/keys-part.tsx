@@ -65,7 +65,7 @@ export function KeysPart(props: {
         layout={layout}
         prefix={prefix}
         onRetry={() => setTurn(turn + 1)}
-        onDelete={may(Action.PRODUCE) ? setDoomed : undefined}
+        onDelete={may(Action.DELETE) ? setDoomed : undefined}
       />
       {doomed !== undefined && (
         <Confirmation

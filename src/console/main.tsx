@@ -163,7 +163,7 @@ function Login({ why }: { readonly why: string }) {
       <p class="soft">
         An administrator can create a token with fewer permissions, for example with{" "}
         <code>
-          proglog token create NAME --may consume <span class="unbroken">--topic 'orders*'</span>
+          proglog token create NAME --may read <span class="unbroken">--topic 'orders*'</span>
         </code>
         . The console keeps your token until you close this tab.
       </p>

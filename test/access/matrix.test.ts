@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { KAFKA_CODES } from "../../src/base/kafka-errors.ts";
-import { AccessService } from "../../src/gen/proglog/v1/access_service_pb.ts";
+import { AccessService, Action } from "../../src/gen/proglog/v1/access_service_pb.ts";
 import { BackupService } from "../../src/gen/proglog/v1/backup_service_pb.ts";
 import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
@@ -22,7 +22,7 @@ import { createGroup, NO_GROUP } from "./matrix/kafka-groups.ts";
 import { answerOf, faultsOfRefusal, KafkaMatrix } from "./matrix/kafka-matrix.ts";
 import { beginTransaction } from "./matrix/kafka-transactions.ts";
 import { Matrix } from "./matrix/matrix.ts";
-import { PARTITION } from "./matrix/requests.ts";
+import { NAME_PREFIX, PARTITION } from "./matrix/requests.ts";
 
 // The access matrix: every entrance × credential × encoding × direct or forwarded, on real servers. The entrances come
 // from the generated descriptors and the server's routes. matrix/README.md says how a new one joins.
@@ -73,6 +73,22 @@ for (const entrance of ROWS.filter(({ partitioned }) => partitioned !== undefine
     assert.deepEqual(await matrix.checkPartitioned(entrance), []);
   });
 }
+
+test("for anonymous callers and end users, consume permits no more than read", async (t) => {
+  const { cluster } = matrix;
+  for (const name of ["anonymous", "jwt:*"]) {
+    const grants = [{ actions: [Action.CONSUME], topic: `${NAME_PREFIX}*` }];
+    await cluster.admin(AccessService).grantAccess({ name, grants });
+    t.after(() => cluster.admin(AccessService).revokeAccess({ name, grants }));
+  }
+  const rows = ROWS.filter(({ narrow, rule }) =>
+    narrow === undefined ? rule === "consume" : narrow[0] === "work",
+  );
+  const scene = await matrix.newScene();
+  const faults: string[] = [];
+  for (const entrance of rows) faults.push(...(await matrix.checkPublic(entrance, scene)));
+  assert.deepEqual(faults, []);
+});
 
 test("a grant covers the partitions of exactly the topics that it names", async () => {
   const { cluster } = matrix;

@@ -198,13 +198,13 @@ export const ACCESS_COMMANDS: readonly Command[] = [
     words: ["access", "grant"],
     summary: "Grant permissions to a certificate name, a JWT identity or anonymous clients.",
     examples: {
-      "proglog access grant billing --may consume --topic 'orders*'":
+      "proglog access grant billing --may read --topic 'orders*'":
         "Let clients that authenticate as billing read the topics whose names start with orders.",
-      "proglog access grant anonymous --may consume --topic news":
+      "proglog access grant anonymous --may read --topic news":
         "Let anyone read the topic news without authenticating.",
       "proglog access grant 'jwt:*' --may read,append --topic chats --key '{sub}/*'":
         "Let every user with a JWT read and append the keys that start with their own subject.",
-      "proglog access grant jwt@keycloak:group:staff --may consume --topic orders":
+      "proglog access grant jwt@keycloak:group:staff --may read --topic orders":
         "Let the group staff of the issuer named keycloak read the topic orders.",
     },
     arguments: [CALLER_ARGUMENT],
@@ -242,7 +242,7 @@ export const ACCESS_COMMANDS: readonly Command[] = [
     summary: "Revoke permissions that were granted to a name.",
     examples: {
       "proglog access revoke billing": "Revoke all permissions of billing.",
-      "proglog access revoke billing --may produce --topic orders":
+      "proglog access revoke billing --may append --topic orders":
         "Revoke only the permission to append to orders.",
     },
     arguments: [CALLER_ARGUMENT],

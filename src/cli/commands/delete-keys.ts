@@ -50,7 +50,7 @@ export const deleteKeysCommand = serverCommand({
   ],
   details: [
     "The command lists the keys, and appends a tombstone for each in every partition that has it. Stop the appends to these keys first. If the command fails, run it again.",
-    "It needs the permission to read the keys, and the permission produce. --erase also needs manage.",
+    "It needs the permissions read and delete on the keys. --erase needs delete on the whole topic, or manage.",
   ],
   async call(server, input, context) {
     const topic = input.argument("TOPIC");

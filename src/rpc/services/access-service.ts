@@ -5,7 +5,14 @@ import {
   type Token,
 } from "../../access/access-state.ts";
 import type { CallerKind as Kind } from "../../access/caller.ts";
-import { ACTION_NAMES, type Action, actionsOf, type Grant, namesOf } from "../../access/grants.ts";
+import {
+  ACTION_NAMES,
+  type Action,
+  actionsOf,
+  type Grant,
+  namesOf,
+  withDelete,
+} from "../../access/grants.ts";
 import {
   AccessService,
   Action as ActionEnum,
@@ -35,13 +42,15 @@ export function accessService(operations: AccessOperations): Readonly<Record<str
       ({ caller, isGuarded }) => {
         // Servers of the cluster do not call it.
         if (caller === undefined) return {};
-        const { kind, name, grants, groups, limits, expireTimeUs } = caller;
+        const { kind, name, grants, groups, limits, expireTimeUs, deletesAsProducer } = caller;
         return {
           name,
           kind: CallerKind[kind.toUpperCase() as Uppercase<Kind>],
           groups: [...groups],
           unguarded: !isGuarded,
-          grants: grants.grants.map(toGrantMessage),
+          grants: grants.grants.map((one) =>
+            toGrantMessage(deletesAsProducer ? withDelete(one) : one),
+          ),
           limits: toLimitsMessage(limits),
           ...(expireTimeUs > 0 && { expireTime: toTimestamp(expireTimeUs) }),
         };

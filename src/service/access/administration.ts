@@ -8,7 +8,12 @@ import type {
 import { AccessState, isPast, newSecret } from "../../access/access-state.ts";
 import { ANONYMOUS, quoted } from "../../access/caller.ts";
 import type { Grant } from "../../access/grants.ts";
-import { describeGrant, grantProblem, hasAction } from "../../access/grants.ts";
+import {
+  describeGrant,
+  grantProblem,
+  hasAction,
+  withoutImpliedDelete,
+} from "../../access/grants.ts";
 import { findSharedKeys, issuerIn } from "../../access/issuer-names.ts";
 import { hasPlaceholder } from "../../access/key-patterns.ts";
 import type { Abortable } from "../../base/abortable.ts";
@@ -76,9 +81,7 @@ export function accessOperations(
         "Cannot change permissions: the servers of this cluster do not authenticate each other, so any client could pose as a server and gain full access; set --cluster-secret-file on all servers first",
       );
     }
-    if ("grants" in command && command.grants.some((one) => hasAction(one, "delete")))
-      await needDelete(node, caller, 'name the action "delete", which "produce" still includes');
-    const outcome = await view.changeAccess(command, { caller });
+    const outcome = await view.changeAccess(await forLevel(command, node, caller), { caller });
     if (outcome.kind === kind) return outcome as Extract<AccessOutcome, { readonly kind: K }>;
     throw new ProglogError(
       "INTERNAL",
@@ -209,9 +212,10 @@ export function accessOperations(
       async (node, { state }: { readonly state: Uint8Array }, caller) => {
         const archived = readArchived(state);
         const present = await stateOf(node, caller);
-        // Otherwise the upgrade would add `delete` to grants that were made without it.
-        if (archived.hasDelete) await needDelete(node, caller, "restore these tokens and grants");
-        else await node.view.confirmCatalogue({ caller });
+        if (!present.hasDelete) await node.view.confirmCatalogue({ caller });
+        // The upgrade would add `delete` to grants that were made without it.
+        if (archived.hasDelete && !present.hasDelete)
+          needLevel(node.view.access.featureLevel, LEVELS.deleteAction, "restore these grants");
         if (present.hasDelete) archived.separateDelete();
         const tokens = archived.tokens().filter(({ name }) => present.token(name) === undefined);
         const names = archived.named().filter(({ name }) => present.grantsOf(name) === undefined);
@@ -234,11 +238,21 @@ export function accessOperations(
   };
 }
 
-/** @param what continues "Cannot" @throws FEATURE_LEVEL_LOW */
-async function needDelete({ view }: NodeSource, caller: Abortable, what: string): Promise<void> {
+/** Returns a command that all servers can apply. @throws FEATURE_LEVEL_LOW */
+async function forLevel(
+  command: AccessCommand,
+  { view }: NodeSource,
+  caller: Abortable,
+): Promise<AccessCommand> {
+  const namesDelete = (grants: readonly Grant[]) => grants.some((one) => hasAction(one, "delete"));
+  if (!("grants" in command) || !namesDelete(command.grants)) return command;
   // A new leader may not have applied the command that raised the level yet.
   if (!view.access.state.hasDelete) await view.confirmCatalogue({ caller });
-  needLevel(view.access.featureLevel, LEVELS.deleteAction, what);
+  if (view.access.state.hasDelete) return command;
+  const grants = command.grants.map(withoutImpliedDelete);
+  if (namesDelete(grants))
+    needLevel(view.access.featureLevel, LEVELS.deleteAction, 'use "delete" without "produce"');
+  return { ...command, grants };
 }
 
 function pageByName<Item extends NamedRequest>(

@@ -31,7 +31,7 @@ export interface Credential {
   readonly hasOwnConnection?: boolean;
 }
 
-export const TOPIC_ACTIONS: readonly Action[] = ["produce", "consume", "manage"];
+export const TOPIC_ACTIONS: readonly Action[] = ["produce", "consume", "manage", "delete"];
 
 /** The topics of the requests: `log.v1.Log` always uses `default`. */
 const GUARDED = ["guarded*", "default"];
@@ -39,6 +39,8 @@ const GUARDED = ["guarded*", "default"];
 /** The grants of each caller, by its name. Every kind of credential exists for each of them. */
 export const HOLDERS: ReadonlyMap<string, readonly Grant[]> = new Map([
   ["other-topic", [{ may: TOPIC_ACTIONS, topic: "other" }]],
+  ["only-delete", GUARDED.map((topic) => ({ may: ["produce", "delete"], topic }))],
+  ["all-but-delete", [{ may: WIDE_ACTION_NAMES.filter((one) => one !== "admin"), topic: "*" }]],
   ["expired", [{ may: ["admin"], topic: "*" }]],
   ...WIDE_ACTION_NAMES.flatMap((action): [string, readonly Grant[]][] => {
     const topics = TOPIC_ACTIONS.includes(action) ? GUARDED : ["*"];
@@ -50,7 +52,7 @@ export const HOLDERS: ReadonlyMap<string, readonly Grant[]> = new Map([
   }),
 ]);
 
-const NARROW_ACTIONS: readonly NarrowAction[] = ["read", "append", "work"];
+const NARROW_ACTIONS: readonly NarrowAction[] = ["read", "append", "work", "delete"];
 
 function onTopics(topics: readonly string[], ...grants: readonly Omit<Grant, "topic">[]): Grant[] {
   return topics.flatMap((topic) => grants.map((grant) => ({ ...grant, topic })));
@@ -71,12 +73,19 @@ export const NARROW_HOLDERS: ReadonlyMap<string, readonly Grant[]> = new Map([
       (action === "work" ? groups.map((group) => ({ group })) : keys.map((key) => ({ key }))).map(
         (part) => ({ may: [action], ...part }),
       );
-    const others = NARROW_ACTIONS.filter((other) => other !== action).map(onEverything);
+    // A caller that may delete also opens a producer, and a stream that expires needs both actions.
+    const others = NARROW_ACTIONS.filter(
+      (other) => other !== action && !(action === "append" && other === "delete"),
+    ).map(onEverything);
+    const beside = action === "delete" ? [onEverything("append")] : [];
     const elsewhere = onTopics(["other"], onEverything(action));
     return [
       [`whole-${action}`, onTopics(GUARDED, onEverything(action))],
-      [`own-${action}`, onTopics(GUARDED, ...parts(["key", "guarded-*"], ["workers"]))],
-      [`foreign-${action}`, onTopics(GUARDED, ...parts(["ke", "key/*"], ["worker", "workers-*"]))],
+      [`own-${action}`, onTopics(GUARDED, ...beside, ...parts(["key", "guarded-*"], ["workers"]))],
+      [
+        `foreign-${action}`,
+        onTopics(GUARDED, ...beside, ...parts(["ke", "key/*"], ["worker", "workers-*"])),
+      ],
       [`narrow-but-${action}`, [...onTopics(["*"], ...others), ...elsewhere]],
     ];
   }),

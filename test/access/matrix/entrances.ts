@@ -2,6 +2,7 @@ import type { DescMethod } from "@bufbuild/protobuf";
 import { encodeText } from "../../../src/base/bytes.ts";
 import { FollowService } from "../../../src/gen/proglog/v1/follow_service_pb.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
+import { TransactionService } from "../../../src/gen/proglog/v1/transaction_service_pb.ts";
 import { ACCESS_RULES } from "../../../src/service/access/rules.ts";
 import { STREAM_VERBS } from "../../../src/streams/stream-server.ts";
 import { SERVICES } from "../../support/all-services.ts";
@@ -124,6 +125,17 @@ function ofKeyedRead(method: DescMethod): Entrance {
   return { ...entrance, name, narrow: ["read", "own"], partitioned: {} };
 }
 
+/** An append of a tombstone. */
+function ofDeletion(method: DescMethod): Entrance {
+  const entrance = ofMethod(method, (scene) => {
+    const key = encodeText(scene.newKey());
+    const batch = { topic: scene.topic, records: [{ key, deletion: true }] };
+    return { ...batch, batches: [batch], appends: [batch] };
+  });
+  const narrow = entrance.narrow && (["delete", "own"] as const);
+  return { ...entrance, name: `${entrance.name} with a tombstone`, rule: "delete", narrow };
+}
+
 /** The fields that select a prefix in each of {@link PREFIX_METHODS}. */
 export function fieldsOfPrefix(method: DescMethod, topic: string, prefix: string): Fields {
   if (method === LogService.method.listKeys) return { topic, keyPrefix: encodeText(prefix) };
@@ -154,16 +166,16 @@ function overBothVersions(request: Omit<HttpRequest, "isHttp1">): readonly Encod
 
 /**
  * @param suffix what follows the topic in the path; `NEW` stands for a new stream
- * @param expiry a header that makes the stream expire, which no narrow grant allows
+ * @param expiry a header that makes the stream expire, which needs `delete`
  */
 function ofStream(verb: string, suffix: string, expiry?: Record<string, string>): Entrance {
-  const rule = ruleOfStreamVerb(verb);
+  const rule = ruleOfStreamVerb(expiry ? "DELETE" : verb);
   const isSse = suffix.includes("sse");
   return {
     name: [verb, `/streams/TOPIC${suffix}`, ...Object.keys(expiry ?? {})].join(" "),
     guardName: `streams/${isSse ? "Follow" : rule === "consume" ? "Read" : "Write"}`,
     rule,
-    narrow: expiry ? undefined : narrowRuleOfStreamVerb(verb, suffix !== ""),
+    narrow: narrowRuleOfStreamVerb(expiry ? "DELETE" : verb, suffix !== ""),
     partitioned: {},
     allowed: /^ok$/,
     isEnough: isSse ? hasSecret : undefined,
@@ -190,6 +202,12 @@ function ofPage(path: string): Entrance {
   };
 }
 
+const DELETING_METHODS = [
+  LogService.method.produce,
+  LogService.method.produceStream,
+  TransactionService.method.commit,
+];
+
 const KEY_METHODS = [
   LogService.method.consume,
   LogService.method.consumeStream,
@@ -201,6 +219,7 @@ export const PREFIX_METHODS = [...KEY_METHODS, LogService.method.listKeys];
 /** Every method of every generated service, every verb of `/streams`, and every page that the server can serve. */
 export const ENTRANCES: readonly Entrance[] = [
   ...SERVICES.flatMap(({ methods }) => methods.map((method) => ofMethod(method))),
+  ...DELETING_METHODS.map(ofDeletion),
   ...KEY_METHODS.map(ofKeyedRead),
   ...PREFIX_METHODS.map(ofPrefixRead),
   ...STREAM_VERBS.map((verb) => ofStream(verb, /PUT|DELETE/.test(verb) ? "/NEW" : `/${KEY}`)),

@@ -85,9 +85,32 @@ export class Matrix {
   async checkRefusals(entrance: Entrance, scene: Scene, encodingCount?: number): Promise<string[]> {
     const columns = [...this.#refusedColumns(entrance.rule), ...this.#narrowColumns(entrance)];
     if (columns.length === 0) return [];
-    const { topic, requests } = await entrance.prepare(scene);
+    const prepared = await entrance.prepare(scene);
     // These callers would add nothing to the search for a missing guard.
-    if (encodingCount === undefined) columns.push(...(await this.#foreignColumns(entrance, topic)));
+    if (encodingCount === undefined)
+      columns.push(...(await this.#foreignColumns(entrance, prepared.topic)));
+    return await this.#checkColumns(entrance, prepared, columns, encodingCount);
+  }
+
+  /**
+   * While `anonymous` and `jwt:*` have `consume`, checks that neither their callers nor those who inherit the former can use an
+   * entrance for which `read` is not enough.
+   */
+  async checkPublic(entrance: Entrance, scene: Scene): Promise<string[]> {
+    const columns: readonly Column[] = [
+      [NOBODY, MISSING],
+      [this.cluster.credential("jwt", "own-read"), DENIED],
+      [this.cluster.credential("token", "other-topic"), DENIED],
+    ];
+    return await this.#checkColumns(entrance, await entrance.prepare(scene), columns, 1);
+  }
+
+  async #checkColumns(
+    entrance: Entrance,
+    { topic, requests }: Awaited<ReturnType<Entrance["prepare"]>>,
+    columns: readonly Column[],
+    encodingCount: number | undefined,
+  ): Promise<string[]> {
     await this.cluster.settle();
     const before = await this.cluster.snapshot(topic);
     const faults: string[] = [];

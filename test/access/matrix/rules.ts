@@ -10,6 +10,8 @@ import type { NarrowAction, WideAction } from "../../../src/access/grants.ts";
 export type Rule =
   /** On the topic of the request; `monitor` and `admin` on the server. */
   | WideAction
+  /** On the topic of the request, beside `produce`. */
+  | "delete"
   /** Any action on the topic of the request. */
   | "sight"
   /** No invalid credentials. */
@@ -59,6 +61,7 @@ const NARROW_RULES: readonly (readonly [RegExp, NarrowRule])[] = [
   [/\/OpenProducer$/, ["append", "any"]],
   [/\/(?:Consume|ConsumeStream|Follow|ListKeys)$/, ["read", "whole"]],
   [/\/(?:GetLatest|CreateTicket)$/, ["read", "own"]],
+  [/\/EraseDeletedKeys$/, ["delete", "whole"]],
   [/\/FindOffset$/, ["read", "any"]],
   [/\/(?:Receive|Settle|FindReadyPartitions|GetGroup|GetJob|ListQueued)$/, ["work", "own"]],
   [/\/ListGroups$/, ["work", "whole"]],
@@ -70,7 +73,7 @@ export function narrowRuleOf({ name, parent }: DescMethod): NarrowRule | undefin
 
 /** @param isKeyed the path names a stream */
 export function narrowRuleOfStreamVerb(verb: string, isKeyed: boolean): NarrowRule | undefined {
-  if (verb === "DELETE") return undefined;
+  if (verb === "DELETE") return ["delete", "own"];
   return [ruleOfStreamVerb(verb) === "consume" ? "read" : "append", isKeyed ? "own" : "whole"];
 }
 
@@ -90,6 +93,7 @@ export function ruleOfPage(path: string): Rule {
 }
 
 export function ruleOfStreamVerb(verb: string): Rule {
+  if (verb === "DELETE") return "delete";
   return verb === "GET" || verb === "HEAD" ? "consume" : "produce";
 }
 

@@ -43,7 +43,7 @@ export async function startServer(
     const actions = ["ACTION_PRODUCE", "ACTION_CONSUME", "ACTION_MANAGE", "ACTION_MONITOR"];
     const { body } = await call("AccessService/CreateToken", {
       name,
-      grants: [{ actions, topic: "*" }],
+      grants: [{ actions: [...actions, "ACTION_DELETE"], topic: "*" }],
       ...more,
     });
     return { authorization: `Bearer ${body["secret"]}` };

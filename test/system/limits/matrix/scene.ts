@@ -198,19 +198,24 @@ export class Scene {
   async setAnonymousAccess(isGranted: boolean): Promise<void> {
     if (isGranted === this.isAnonymousGranted) return;
     this.isAnonymousGranted = isGranted;
-    const actions = [Action.PRODUCE, Action.CONSUME, Action.MANAGE, Action.MONITOR];
+    const actions = [Action.PRODUCE, Action.DELETE, Action.READ, Action.MANAGE, Action.MONITOR];
     const access = this.admin(AccessService);
-    const request = { name: "anonymous", grants: [{ actions, topic: "*" }] };
+    const request = {
+      name: "anonymous",
+      grants: [
+        { actions, topic: "*" },
+        { actions: [Action.WORK], topic: "*", group: "*" },
+      ],
+    };
     await (isGranted ? access.grantAccess(request) : access.revokeAccess(request));
   }
 
-  /** The callers that have grants. The end user has `consume` only for the topics of Kafka's groups. */
+  /** The callers that have grants. Only the token may use Kafka's groups. */
   callers(): Promise<readonly Caller[]> {
     return this.once("callers", async () => {
       const jwt = await this.#issuer.jwt("user", [
-        { may: ["read", "append"], topic: "*" },
+        { may: ["read", "append", "delete"], topic: "*" },
         { may: ["work"], topic: "*", group: "*" },
-        { may: ["consume"], topic: "kafka*" },
       ]);
       const grants = [{ actions: [Action.ADMIN], topic: "*" }];
       const { secret } = await this.admin(AccessService).createToken({ name: "flood", grants });

@@ -100,7 +100,10 @@ export const DELETIONS: readonly Scenario[] = [
     topic: BY_CLIENT,
     steps: [
       elsewhere("a"),
-      { createToken: { grants: [{ actions: ["produce"], topic: "$topic" }] }, as: "writer" },
+      {
+        createToken: { grants: [{ actions: ["produce", "delete"], topic: "$topic" }] },
+        as: "writer",
+      },
       { op: "connect", client: "writer", token: "$writer.secret" },
       { op: "append", client: "writer", record: tombstone("a") },
       { op: "read", key: "a", values: ["", "", ""] },

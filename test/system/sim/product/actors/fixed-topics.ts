@@ -19,6 +19,6 @@ export const FIXED_TOPICS: Feature = {
 };
 
 export async function createApplicationToken({ access }: ServerConnection): Promise<string> {
-  const grants = [{ topic: "*", actions: [Action.PRODUCE, Action.CONSUME] }];
+  const grants = [{ topic: "*", actions: [Action.PRODUCE, Action.DELETE, Action.CONSUME] }];
   return (await access.createToken({ name: "application", grants })).secret;
 }

@@ -1,6 +1,7 @@
 import { createClient } from "@connectrpc/connect";
 import type { Log } from "proglog";
 import { EXIT } from "../../../../../src/base/command-errors.ts";
+import { LEVELS } from "../../../../../src/base/features.ts";
 import type { ServerConnection } from "../../../../../src/cli/server-connection.ts";
 import { Action } from "../../../../../src/gen/proglog/v1/access_service_pb.ts";
 import { TransactionService } from "../../../../../src/gen/proglog/v1/transaction_service_pb.ts";
@@ -15,7 +16,7 @@ import { PRODUCE_BY_NAME, produceOnce } from "../kafka/produce.ts";
 import { KEYS, STANDING_TOPICS } from "../topics.ts";
 import { GROUP } from "./groups.ts";
 
-const { PRODUCE, CONSUME, MANAGE, READ, APPEND, WORK } = Action;
+const { PRODUCE, CONSUME, MANAGE, READ, APPEND, WORK, DELETE } = Action;
 
 /** The key that a narrow grant covers most often. */
 const OWN_KEY = "a";
@@ -128,11 +129,20 @@ const OPERATIONS: Readonly<Record<string, Operation>> = {
     },
   },
   "delete a key": {
-    needs: PRODUCE,
+    needs: DELETE,
     isKeyed: true,
     isHarmful: true,
     call: (_, { services }, topic, _isAllowed, key) =>
       services.log.produce({ topic, records: [{ key: Buffer.from(key), deletion: true }] }),
+  },
+  "delete a stream": {
+    needs: DELETE,
+    isKeyed: true,
+    isHarmful: true,
+    async call(world, { host, secret }, topic, _isAllowed, key) {
+      const url = `${world.pick(host.urls)}/streams/${topic}/${encodeURIComponent(key)}`;
+      return failureOf(await host.request(url, secret, { method: "DELETE" }));
+    },
   },
   "append over HTTP": {
     needs: PRODUCE,
@@ -274,15 +284,25 @@ export const TOKENS: Feature = {
         ...world.pick<Omit<Grant, "topic">>([
           ...[PRODUCE, CONSUME, CONSUME, MANAGE, READ, APPEND].map((one) => ({ actions: [one] })),
           { actions: [READ, APPEND], key: world.pick([OWN_KEY, `${OWN_KEY}*`, `${OWN_KEY}/*`]) },
+          { actions: [PRODUCE, DELETE] },
+          { actions: [APPEND, DELETE], key: OWN_KEY },
           { actions: [WORK], group: world.pick([GROUP, `${GROUP}-*`]) },
         ]),
         topic: world.pick([...STANDING_TOPICS, "acc*", "c*"]),
       }));
 
-    const addHolder = async (grants: Grant[]) => {
+    const addHolder = async (requested: Grant[]) => {
+      const { value: status } = await world.attempt(() => admin.cluster.getStatus({}));
       const requestedUs = world.nowUs;
-      const token = await createToken(grants);
+      const token = await createToken(requested);
       if (token === undefined) return;
+      // A token with `produce` may delete if it is older than the upgrade, or may be.
+      const isOlder = (status?.featureLevel ?? 0) < LEVELS.deleteAction;
+      const grants = requested.map((one) =>
+        isOlder && one.actions.includes(PRODUCE)
+          ? { ...one, actions: [...one.actions, DELETE] }
+          : one,
+      );
       const clients = {
         host,
         log: host.connect(token.secret),
@@ -327,7 +347,7 @@ export const TOKENS: Feature = {
       async prepare() {
         const grants = [...STANDING_TOPICS, "copy-*", "imported-*"].map((topic) => ({
           topic,
-          actions: [PRODUCE, CONSUME],
+          actions: [PRODUCE, DELETE, CONSUME],
         }));
         await world.insist("create a token", async () => {
           const token = await createToken(grants);

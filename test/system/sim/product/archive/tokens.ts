@@ -27,7 +27,7 @@ export class Tokens {
   /** @param isKept it is never revoked @returns the secret */
   async create(isKept = false): Promise<string> {
     const world = this.#world;
-    const grants = [{ topic: "*", actions: [Action.PRODUCE, Action.CONSUME] }];
+    const grants = [{ topic: "*", actions: [Action.PRODUCE, Action.DELETE, Action.CONSUME] }];
     let secret = "";
     await world.insist("create a token", async () => {
       this.#count += 1;
