@@ -2,7 +2,7 @@
 // @runtimes node
 
 import assert from "node:assert/strict";
-import { readFileSync, renameSync } from "node:fs";
+import { renameSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { extract } from "tar";
@@ -23,6 +23,7 @@ import * as AT_68F01D7E from "../released/68f01d7e/checks.ts";
 import * as AT_579F2A18 from "../released/579f2a18/checks.ts";
 import * as AT_688B55FD from "../released/688b55fd/checks.ts";
 import * as AT_1898AF73 from "../released/1898af73/checks.ts";
+import * as AT_7864CFCF from "../released/7864cfcf/checks.ts";
 import * as AT_43390F5F from "../released/43390f5f/checks.ts";
 import * as AT_926748B2 from "../released/926748b2/checks.ts";
 import * as AT_E9E6049C from "../released/e9e6049c/checks.ts";
@@ -30,7 +31,7 @@ import * as AT_E32A5704 from "../released/e32a5704/checks.ts";
 import * as AT_E094275A from "../released/e094275a/checks.ts";
 import * as AT_ED8A2095 from "../released/ed8a2095/checks.ts";
 import * as AT_F699ABC4 from "../released/f699abc4/checks.ts";
-import { Session } from "../released/session.ts";
+import { readExpected, runChecks, Session } from "../released/session.ts";
 
 // Goal: the state of every feature that a release wrote is intact, in its data directory and in its archive. Method:
 // the executable opens the one and restores the other. What it then returns is compared with what that release returned.
@@ -53,20 +54,8 @@ const RELEASES = [
   { version: "0.19.0", revision: "43390f5f", ...AT_43390F5F },
   { version: "0.20.0", revision: "4cf9629d", ...AT_4CF9629D },
   { version: "0.21.0", revision: "688b55fd", ...AT_688B55FD },
+  { version: "0.22.0", revision: "7864cfcf", ...AT_7864CFCF },
 ];
-
-/** Returns the lines of each check, by its title. */
-function readExpected(fixtures: string) {
-  return new Map(
-    readFileSync(join(fixtures, "expected.txt"), "utf8")
-      .split(/^== /m)
-      .slice(1)
-      .map((block) => {
-        const [title, ...lines] = block.split("\n").slice(0, -1);
-        return [title, lines];
-      }),
-  );
-}
 
 for (const release of RELEASES) {
   const { version, revision, COMMON_CHECKS, OPENED_CHECKS, RESTORED_CHECKS } = release;
@@ -102,13 +91,7 @@ for (const release of RELEASES) {
       const session = new Session(dir, server.address);
       if (checks === RESTORED_CHECKS) await session.cli("restore", "archive");
       const own = isBackup && "BACKUP_CHECKS" in release ? release.BACKUP_CHECKS : checks;
-      for (const [title, check] of Object.entries({ ...COMMON_CHECKS, ...own })) {
-        await t.test(title, async () => {
-          const output: (string | readonly string[])[] = [];
-          for await (const lines of check(session)) output.push(lines);
-          assert.deepEqual(output.flat(), expected.get(title));
-        });
-      }
+      await runChecks(t, session, { ...COMMON_CHECKS, ...own }, expected);
       assert.equal(await server.stop(), 0, server.errors);
       await session.cli("log", "verify", "data");
     });

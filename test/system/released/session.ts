@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import type { TestContext } from "node:test";
 import { WireClient } from "../../kafka/support/wire-client.ts";
 import { runCommand } from "../../support/child-process/server.ts";
 import { runCli } from "../../support/in-process/cli.ts";
@@ -22,11 +23,11 @@ export class Session {
   readonly #adminToken: string;
   #kafka: WireClient | undefined;
 
-  /** @param dir contains the server's `data/`, and `made/` of the fixture */
-  constructor(dir: string, address: string) {
+  /** @param dir contains the server's `dataDir`, and `made/` of the fixture */
+  constructor(dir: string, address: string, dataDir = "data") {
     this.#dir = dir;
     this.#address = address;
-    this.#adminToken = readFileSync(join(dir, "data/admin-token"), "utf8").split("\n")[1] ?? "";
+    this.#adminToken = readFileSync(join(dir, dataDir, "admin-token"), "utf8").split("\n")[1] ?? "";
   }
 
   /** A token, producer epoch or delivery ID that the release issued. */
@@ -95,6 +96,35 @@ export class Session {
     return fetch(`http://${this.#address}/${path}`, {
       headers: { ...headers, ...(caller !== "nobody" && { authorization: `Bearer ${token()}` }) },
       ...(body !== undefined && { method: "POST", body }),
+    });
+  }
+}
+
+/** Returns the lines of each check in the `expected.txt` of a release, by its title. */
+export function readExpected(fixtures: string): ReadonlyMap<string | undefined, string[]> {
+  return new Map(
+    readFileSync(join(fixtures, "expected.txt"), "utf8")
+      .split(/^== /m)
+      .slice(1)
+      .map((block) => {
+        const [title, ...lines] = block.split("\n").slice(0, -1);
+        return [title, lines];
+      }),
+  );
+}
+
+/** Runs each check as a subtest. */
+export async function runChecks(
+  t: TestContext,
+  session: Session,
+  checks: Checks,
+  expected: ReturnType<typeof readExpected>,
+): Promise<void> {
+  for (const [title, check] of Object.entries(checks)) {
+    await t.test(title, async () => {
+      const output: (string | readonly string[])[] = [];
+      for await (const lines of check(session)) output.push(lines);
+      assert.deepEqual(output.flat(), expected.get(title));
     });
   }
 }
