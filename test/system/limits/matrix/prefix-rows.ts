@@ -14,6 +14,7 @@ const { consume, consumeStream, listKeys } = LogService.method;
 
 const PREFIX = "user/";
 const KEY_BYTES_MAX = KIB;
+const LONG_KEY_BYTES = 200;
 const LARGE_VALUE_BYTES = 100 * KIB;
 
 /** The server lowers it to its own maximum. */
@@ -59,6 +60,14 @@ const largeValues = indexed("large-values", ({ scale }) =>
 
 const tinyRecords = indexed("tiny-keys", ({ scale }) =>
   list(scale.batchRecords, (at) => ({ key: `${at}`, valueBytes: 1 })),
+);
+
+/** The key index has each of these keys whole. */
+const longKeys = indexed("long-keys", ({ scale }) =>
+  list(Math.floor(scale.storedBytes / LONG_KEY_BYTES), (at) => ({
+    key: `${at}`.padEnd(LONG_KEY_BYTES - PREFIX.length, "x"),
+    valueBytes: 1,
+  })),
 );
 
 /** A page lists none of these keys, but has to remember them all. */
@@ -128,6 +137,7 @@ export const PREFIX_ROWS: readonly Row[] = [
   rpc(listKeys, firstPage(largeValues), { count: 14 }),
   rpc(listKeys, secondPage(largeValues), { variant: "after the first page", count: 14 }),
   rpc(listKeys, secondPage(tinyRecords), { variant: "of tiny records", count: 7 }),
+  rpc(listKeys, secondPage(longKeys), { variant: "of long keys", count: 7 }),
   rpc(listKeys, resumed(largeValues), { variant: "from an offset", count: 14 }),
   rpc(listKeys, firstPage(deletedKeys), { variant: "of deleted keys", count: 14 }),
   rpc(listKeys, deletable(largeValues), { variant: "of deletable keys", count: 14 }),

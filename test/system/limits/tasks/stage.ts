@@ -122,7 +122,8 @@ export class TaskStage {
     for (const task of this.tasks) if (task.name === name) await task.run();
   }
 
-  async measure(name: string): Promise<Cost> {
+  /** @param work the name of a task, or any other work of the node */
+  async measure(work: string | (() => Promise<unknown>)): Promise<Cost> {
     const before = await retainedNow();
     let [retainedBytes, readBytes, dueBytes] = [0, 0, 0];
     this.#onRead = async (bytes) => {
@@ -131,7 +132,7 @@ export class TaskStage {
       dueBytes = readBytes + SAMPLED_BYTES;
       retainedBytes = Math.max(retainedBytes, (await retainedNow()) - before);
     };
-    await this.run(name);
+    await (typeof work === "string" ? this.run(work) : work());
     this.#onRead = undefined;
     return { retainedBytes, readBytes };
   }
