@@ -16,7 +16,7 @@ import {
 import { lastingAddress } from "../../support/free-port.ts";
 import { withChromium } from "./browser/chromium.ts";
 import { checkOrigins, openClients } from "./browser/client.ts";
-import { bundleExample, bundleReadme, generateExampleClient } from "./browser/example.ts";
+import { bundleReadme, generateExampleClient, serveExample } from "./browser/example.ts";
 import { servePages } from "./browser/page-server.ts";
 import { WAYS } from "./browser/ways.ts";
 import { SharedServer } from "./support/shared-server.ts";
@@ -33,7 +33,6 @@ const PAGE = "test/system/clients/browser/page";
 const pages = await servePages({
   "/": `${PAGE}.html`,
   "/page.js": `${DIR}/page.js`,
-  "/fetch.html": "examples/browser/fetch.html",
   "/index.html": "examples/browser/index.html",
   "/bundle.js": `${EXAMPLE_DIR}/bundle.js`,
 });
@@ -69,11 +68,11 @@ test("Chromium", async (t) => {
     await t.test("HTTP/1.1", (t) => checkWays(t, browser, false));
     await t.test("HTTP/2", (t) => checkWays(t, browser, true));
     await generateExampleClient(EXAMPLE_DIR);
-    await bundleExample(EXAMPLE_DIR, "main.js");
+    const example = await serveExample(t, EXAMPLE_DIR);
     for (const file of ["index.html", "fetch.html"]) {
       await t.test(
         `the example ${file} produces, tails, and goes on when the server was silent and killed`,
-        (t) => tryExample(t, browser, file),
+        (t) => tryExample(t, browser, `${example.origin}/${file}`, example.flags),
       );
     }
     await t.test("the README's example tails a topic", (t) => tryReadme(t, browser));
@@ -95,9 +94,14 @@ async function tryReadme(t: TestContext, browser: BrowserContext): Promise<void>
   assert.equal((await printed).text(), "zürich");
 }
 
-async function tryExample(t: TestContext, browser: BrowserContext, file: string): Promise<void> {
+async function tryExample(
+  t: TestContext,
+  browser: BrowserContext,
+  url: string,
+  readmeFlags: readonly string[],
+): Promise<void> {
   const dir = makeDirectory("browser-example");
-  const flags = ["--cors-origins", pages.localhost, ...(await lastingAddress())];
+  const flags = [...readmeFlags, ...(await lastingAddress())];
   let running = await ServerProcess.start(dir, { flags });
   t.after(async () => {
     await running.kill();
@@ -107,7 +111,7 @@ async function tryExample(t: TestContext, browser: BrowserContext, file: string)
   const page = (await browser.browser()?.newPage()) ?? assert.fail("The browser has closed");
   t.after(() => page.close());
   await page.clock.install();
-  await page.goto(`${pages.localhost}/${file}`);
+  await page.goto(url);
   await page.getByLabel("Server").fill(`http://${running.address}`);
   await page.getByRole("button", { name: "Tail" }).click();
   const produce = async (value: string): Promise<void> => {

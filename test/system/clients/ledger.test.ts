@@ -2,11 +2,9 @@
 // @runtimes node
 
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { promisify } from "node:util";
 import { connect, type Log, listKeys } from "proglog";
 import { simulate } from "proglog/testing";
 import { type Ledger, openLedger } from "../../../examples/ledger/ledger.ts";
@@ -16,6 +14,7 @@ import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import { makeDirectory, removeDirectory } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
 import { FOR_EVER_MS } from "../../support/for-ever.ts";
+import { runProgram } from "./support/example-readme.ts";
 
 // Goal: examples/ledger does what its README and the guide to event sourcing say.
 
@@ -73,9 +72,8 @@ async function withServer(dir: string, work: (log: Log, url: string) => Promise<
 }
 
 test("the ledger example prints what its README shows", async () => {
-  const { stdout } = await promisify(execFile)(process.execPath, ["examples/ledger/main.ts"]);
-  const readme = readFileSync("examples/ledger/README.md", "utf8");
-  assert.equal(stdout, /```text\n(.*?)```/s.exec(readme)?.[1]);
+  const { printed, shown } = await runProgram("ledger");
+  assert.equal(printed, shown);
 });
 
 test("one of ten concurrent commands gets the balance, and one gets the name", () =>

@@ -4,11 +4,10 @@
 // @schedule real-timers
 
 // Goal: a small shop in each language loses no job, and makes no dead letter, through an outage of its mailer, a deployment
-// and kill -9 of the server. Method: examples/shop/LANGUAGE is copied out of the checkout, and the library is installed there.
+// and kill -9 of the server. Method: examples/shop/LANGUAGE is copied out of the checkout, and its README is followed there.
 // `--test-name-pattern=python` selects one language.
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { cpSync, mkdtempSync, readFileSync } from "node:fs";
 import { createServer } from "node:http";
@@ -21,6 +20,7 @@ import { connect } from "proglog";
 import { createAdmin } from "proglog/admin";
 import { EXECUTABLE, removeDirectory, ServerProcess } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
+import { commandsOf, READERS_PATH, runInShell, startInShell } from "./support/example-readme.ts";
 import { installScript, MODULE_DIR } from "./support/go-module.ts";
 import { runBuildStep } from "./support/test-client.ts";
 
@@ -31,33 +31,30 @@ interface Shop {
   readonly source: string;
   /** A part of the program that is exempt from that limit. */
   readonly uncounted?: RegExp;
-  /** Installs the library in a copy of the shop. @returns the commands that run the shop and its test there */
-  install(cwd: string): Promise<{ run: string[]; test: string[]; env?: Record<string, string> }>;
+  /** The shell commands of its README or guide. `order` appends 3 orders, and `work` uses the mailer at port 8025. */
+  readonly commands: Readonly<Record<"install" | "test" | "order" | "work", string>>;
+  /** A further command that must succeed. */
+  readonly check?: string;
+  /** Does what the reader has done before. @returns the variables for the commands */
+  prepare?(cwd: string): Promise<Record<string, string>>;
 }
 
 const SHOPS: readonly Shop[] = [
   {
     language: "typescript",
     source: "shop.ts",
-    async install(cwd) {
-      const script = [
-        'npm install --no-audit --no-fund "$(node "$CLONE/scripts/build-client.js")"',
-        '"$CLONE/node_modules/.bin/tsc" --noEmit --strict --skipLibCheck --allowImportingTsExtensions --module nodenext --types node --typeRoots "$CLONE/node_modules/@types" *.ts',
-      ];
-      await runBuildStep(["sh", "-ec", script.join("\n")], { cwd, env: { CLONE: process.cwd() } });
-      return { run: ["node", "shop.ts"], test: ["node", "test.ts"] };
-    },
+    commands: commandsOf("shop/typescript"),
+    check:
+      '"$CLONE/node_modules/.bin/tsc" --noEmit --strict --skipLibCheck --allowImportingTsExtensions --module nodenext --types node --typeRoots "$CLONE/node_modules/@types" *.ts',
   },
   {
     language: "python",
     source: "shop.py",
-    async install(cwd) {
-      const site = join(cwd, "../site");
-      const library = `${join(process.cwd(), "clients/python")}[cron,otel]`;
-      const pip = ["python3", "-m", "pip", "install", "--quiet", "--no-compile", "--target", site];
-      await runBuildStep([...pip, "-r", "requirements.txt", library], { cwd });
-      const env = { PYTHONPATH: site, no_proxy: "127.0.0.1" };
-      return { run: ["python3", "shop.py"], test: ["python3", "-m", "pytest"], env };
+    commands: commandsOf("shop/python"),
+    async prepare(cwd) {
+      const venv = join(cwd, "../venv");
+      await runBuildStep(["python3", "-m", "venv", venv]);
+      return { PATH: `${venv}/bin:${READERS_PATH}`, no_proxy: "127.0.0.1" };
     },
   },
   {
@@ -65,11 +62,13 @@ const SHOPS: readonly Shop[] = [
     source: "main.go",
     // gofmt puts each import on a line of its own.
     uncounted: /^import \(.*?^\)/ms,
-    async install(cwd) {
-      const script = installScript("go-jobs", "go");
-      await runBuildStep(["sh", "-ec", script], { cwd, env: { MODULE_DIR } });
-      return { run: [join(cwd, "shop")], test: ["go", "test"] };
+    commands: {
+      install: installScript("go-jobs", "go"),
+      test: "go test",
+      order: "./shop order 3",
+      work: "MAILER_URL=http://127.0.0.1:8025 ./shop",
     },
+    prepare: async () => ({ MODULE_DIR }),
   },
 ];
 
@@ -115,17 +114,22 @@ async function checkShop(t: TestContext, shop: Shop): Promise<void> {
   const source = readFileSync(join(cwd, shop.source), "utf8").replace(shop.uncounted ?? "", "");
   const { length } = source.match(/^.*\S/gm) ?? [];
   assert.ok(length <= LINES_MAX, `The shop has ${length} lines`);
-  const commands = await shop.install(cwd);
-  await runBuildStep(commands.test, { cwd, env: { ...commands.env, PROGLOG_BIN: EXECUTABLE } });
+  const { install, test: runTests, order, work } = shop.commands;
+  const prepared = {
+    ...(await shop.prepare?.(cwd)),
+    CLONE: process.cwd(),
+    PROGLOG_BIN: EXECUTABLE,
+  };
+  const steps = [install.replace("/path/to/proglog", () => "$CLONE"), shop.check ?? "", runTests];
+  await runInShell(steps.join("\n"), { cwd, env: prepared });
 
   const mailer = await startMailer(t);
   const url = `http://${server.address}`;
-  const env = { ...commands.env, PROGLOG_SERVER: url, MAILER_URL: mailer.url };
+  const env = { ...prepared, PROGLOG_SERVER: url };
   const printed = { stdout: "", stderr: "" };
   /** Starts a worker. @returns a function that stops it */
   const deploy = () => {
-    const [command = "", ...args] = commands.run;
-    const child = spawn(command, args, { cwd, env: { ...process.env, ...env } });
+    const child = startInShell(work.replace("http://127.0.0.1:8025", mailer.url), { cwd, env });
     t.after(() => child.kill("SIGKILL"));
     for (const name of ["stdout", "stderr"] as const) {
       child[name].on("data", (chunk) => {
@@ -143,7 +147,7 @@ async function checkShop(t: TestContext, shop: Shop): Promise<void> {
   const isHolding = () => Boolean(mailer.held?.length);
 
   const stopOld = deploy();
-  await runBuildStep([...commands.run, "order", `${ORDER_COUNT}`], { cwd, env });
+  await runInShell(order.replace("order 3", `order ${ORDER_COUNT}`), { cwd, env });
   await until("a long outage", () => Math.max(...mailer.failures.values()) >= OUTAGE_ATTEMPTS);
   assert.match(printed.stderr, /mailer/, "Failures are logged with their group");
 
