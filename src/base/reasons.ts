@@ -454,7 +454,8 @@ const TABLE = {
     code: "resource_exhausted",
     retry: "after-backoff",
     when: "The server's disk is full, or a file is temporarily unusable. Nothing was appended.",
-    fix: "Free disk space or trim topics. If the disk is not full, check the server log. The server resumes automatically.",
+    fix: "Free disk space, let a consumer group that holds back retention finish, or trim topics. If the disk is not full, check the server log. The server resumes automatically.",
+    metadata: ["holdingTopic", "holdingGroup"],
   },
   ARCHIVE_UNAVAILABLE: {
     code: "unavailable",

@@ -4,6 +4,7 @@ import type { Damage } from "../archive/verifying/verify.ts";
 import type { Abortable } from "../base/abortable.ts";
 import type { FailureTolerance } from "../base/failure-tolerance.ts";
 import type { Freshness } from "../base/freshness.ts";
+import type { RetentionHold } from "../base/retention-hold.ts";
 import type { Member, MemberState } from "../metadata/members.ts";
 import type { PartitionedTopic } from "../topics/records/partitioning.ts";
 import type { Waiting } from "../topics/records/reads.ts";
@@ -96,6 +97,8 @@ export interface ServerReport {
   /** Undefined: not known. */
   readonly disk: DiskState | undefined;
   readonly slowDisk?: SlowDisk;
+  /** See {@link ClusterView.largestHold}. */
+  readonly hold?: RetentionHold;
   /** Its view of the cluster may be out of date, so it sends its clients away. */
   readonly isStale?: boolean;
   /** With an empty data directory, it would create a cluster without asking another server. */
@@ -409,6 +412,8 @@ export interface ClusterView {
   /** Asks all members how they are: takes up to a second when one does not answer. */
   survey(): Promise<ClusterSurvey>;
   readonly histories: Histories;
+  /** While a disk is nearly full: the consumer group that keeps the most of this server's disk beyond retention. */
+  largestHold(): RetentionHold | undefined;
   /** The archive of a partition, as this server knows it. Undefined: the cluster has no archive. */
   archiveStatusOf(topicId: number): ArchiveStatus | "unknown" | undefined;
   /** The open transactions of a replica on this server; undefined if it has none. */

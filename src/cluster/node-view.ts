@@ -87,6 +87,8 @@ export class NodeView implements ClusterView {
   };
   /** The node replaces them by those of its survey. */
   histories: Histories = { load: async () => [], lag: () => [] };
+  /** The node replaces it by that of its survey. */
+  largestHold: ClusterView["largestHold"] = () => undefined;
   /** The node replaces it by that of its archiver. */
   archiveStatusOf: ClusterView["archiveStatusOf"] = () => undefined;
 

@@ -353,6 +353,7 @@ export class Node implements NodeListener {
     view.eraseDeletedKeys = async (call) => await new ImmediateErasure(erasing, call).run();
     view.survey = () => survey.ask();
     view.histories = survey.histories;
+    view.largestHold = () => survey.holder.largest;
     view.archiveStatusOf = (topicId) => archiver.verificationOf(topicId);
     this.#loop = new ControlLoop(local, view, health, stopping);
     const checkpoints = new Checkpoints(local);

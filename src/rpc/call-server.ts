@@ -63,6 +63,7 @@ export class CallServer {
       logger,
       serverId,
       clusterId,
+      largestHold,
     } = shared;
     const { draining } = state;
     const deadlines = new DeadlineWatch(clock);
@@ -80,6 +81,7 @@ export class CallServer {
       logger,
       serverId,
       clusterId,
+      largestHold,
     };
     this.admission = new Admission(this.context, hook);
     this.#routes = routesOf(services, stats, limits);

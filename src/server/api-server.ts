@@ -201,6 +201,7 @@ export class ApiServer {
       errors: this.#errors,
       serverId: () => earlyService.nodeId,
       clusterId: () => service.clusterId,
+      largestHold: () => node.cluster?.largestHold(),
       externalAddresses: (nodeId) => node.cluster?.externalAddressOf(nodeId) ?? "",
     });
     this.#streams = new StreamServer(

@@ -15,9 +15,10 @@ import type { PageRequest, Rule, TopicRequest } from "./operation.ts";
 import { ANYWHERE, operation, TO_CATALOGUE, TO_LEADER } from "./operation.ts";
 import { fieldError } from "./request-errors.ts";
 
-/** Untrusted callers get these instead of the messages that name a transaction's owner or a path. */
+/** Untrusted callers get these instead of the messages that name a transaction's owner, a path or a consumer group. */
 const PUBLIC_MESSAGES: Readonly<Record<string, string>> = {
   transactionOpen: "A transaction has been open for several minutes",
+  diskFull: "The disk of a server is full",
   diskSlow: "The disk of a server is slow or has stalled",
 };
 

@@ -1,8 +1,9 @@
-import { ANONYMOUS, writerOf } from "../access/caller.ts";
+import { ANONYMOUS, hasWideAction, writerOf } from "../access/caller.ts";
 import type { Grant } from "../access/grants.ts";
 import type { Abortable } from "../base/abortable.ts";
 import type { Clock, Logger, Span } from "../base/environment.ts";
 import { ProglogError, withOutcome } from "../base/errors.ts";
+import { describeHold, type RetentionHold } from "../base/retention-hold.ts";
 import { KIB } from "../base/units.ts";
 import type { PartitionAddress } from "../cluster/cluster-view.ts";
 import type { ReadWaiter } from "../topics/records/read-waiter.ts";
@@ -81,6 +82,8 @@ export interface ServerContext {
   readonly draining: AbortSignal;
   /** Returns the ID of this server; undefined while it is starting. */
   readonly serverId?: (() => string | undefined) | undefined;
+  /** See `ClusterView.largestHold`. */
+  readonly largestHold?: (() => RetentionHold | undefined) | undefined;
   /** Returns the ID of this server's cluster; empty while it is starting. */
   readonly clusterId?: (() => string) | undefined;
   readonly externalAddresses?: ExternalAddresses | undefined;
@@ -319,7 +322,22 @@ export class RequestContext implements Abortable, Deadlined {
    */
   toError(thrown: unknown, partition = this.partition): ProglogError {
     const error = this.server.errors.toProglogError(thrown, this.method, this.reason, partition);
-    return errorForClient(error, this.externalAddresses);
+    return errorForClient(this.#withHolder(error), this.externalAddresses);
+  }
+
+  /** Names the consumer group that fills the disk, if the caller may list the groups of its topic. */
+  #withHolder(error: ProglogError): ProglogError {
+    const { reason, message, metadata, cause } = error;
+    if (reason !== "DISK_FULL" || metadata["holdingGroup"] !== undefined) return error;
+    const hold = this.server.largestHold?.();
+    if (hold === undefined) return error;
+    const { caller } = this.access;
+    const maySee = caller !== undefined && !this.isUntrusted && hasWideAction(caller, hold.topic);
+    if (this.server.guard !== undefined && !maySee) return error;
+    return new ProglogError(reason, `${message}. ${describeHold(hold)}`, {
+      metadata: { ...metadata, holdingTopic: hold.topic, holdingGroup: hold.group },
+      cause,
+    });
   }
 
   refuse(error: ProglogError): void {

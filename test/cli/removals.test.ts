@@ -117,6 +117,22 @@ test("trim and delete say when their count is only an upper bound", async (t) =>
   }
 });
 
+test("a trim says how many jobs it drops, before it asks and afterwards", async (t) => {
+  const { server, run, questionOf } = await start(t);
+  for (const partitions of [1, 2]) {
+    const name = `jobs${partitions}`;
+    await run(`queue create ${name} mailer --partitions ${partitions}`);
+    await run(`produce ${name} --key k`, "1\n2\n");
+    await run(`produce ${name} --key k --delay 1h`, "3\n");
+    await run(`produce ${name} --key other --delete`);
+    const trim = `topic trim ${name} --before end`;
+    assert.match(await questionOf(trim), /4 records .*, and drop 3 unfinished jobs/);
+    const say = async () => (await server.run(`${trim} --yes`.split(" "))).stderr;
+    assert.match(await say(), /Dropped 3 unfinished jobs/);
+    assert.doesNotMatch(await say(), /Dropped/);
+  }
+});
+
 test("a partition without a status makes the count unknown, even if the setting seems unchanged", async () => {
   const settings = create(TopicSettingsSchema, { compaction: true });
   const found = create(GetTopicResponseSchema, {

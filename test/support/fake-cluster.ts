@@ -162,6 +162,7 @@ export class FakeCluster implements ClusterView {
     };
   }
 
+  readonly largestHold = () => undefined;
   readonly histories: ClusterView["histories"] = { load: async () => [], lag: () => [] };
   externalAddressOf: ClusterView["externalAddressOf"] = () => "";
   archiveStatusOf: ClusterView["archiveStatusOf"] = () => undefined;

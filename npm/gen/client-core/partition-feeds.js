@@ -17,7 +17,7 @@ import { partitionName } from "../base/partitions.js";
 import { pause } from "../base/pause.js";
 import { ConsumedRecord } from "./consumed-record.js";
 import { nextWindow, PAGE_BYTES_MIN } from "./link-window.js";
-import { checkSelection, EVERYTHING, encodeRequest, ReadMessage, readOnce, } from "./reader.js";
+import { EVERYTHING, encodeRequest, ReadMessage, readOnce, } from "./reader.js";
 import { isUnavailable } from "./servers.js";
 /** Browsers have six connections to a server, and 1,024 partitions need two of them for their streams. */
 const CALLS_MAX = 3;
@@ -260,9 +260,7 @@ export class PartitionFeeds {
             const bytes = fields.reduce((sum, { data }) => sum + data.length, 0);
             const elapsedMs = clock.monotonicMs() - startMs;
             feed.windowBytes = nextWindow(feed.windowBytes, bytes, elapsedMs, PAGE_BYTES_MIN);
-            const message = new ReadMessage(fields);
-            checkSelection(this.#options, message);
-            return message;
+            return new ReadMessage(fields);
         }
         catch (thrown) {
             feed.windowBytes = PAGE_BYTES_MIN;

@@ -23,7 +23,6 @@ export function groupWarning(topic, group, wanted, found) {
         ["leaseMs", "lease"],
         ["decodeGraceMs", "decode-grace"],
         ["holdsRetention", "holds-retention"],
-        ["deadLetterHoldMs", "dead-letter-hold"],
         ["concurrencyMax", "max-concurrency"],
         ["rateMax", "max-rate"],
         ["ratePeriodMs", "rate-period"],

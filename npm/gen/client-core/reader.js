@@ -11,9 +11,6 @@ const NEWEST_FIRST = 2;
 const SILENCE_MS_MIN = 2_000;
 const SILENCE_MS_MAX = 10_000;
 export const EVERYTHING = { key: new Uint8Array(0), isNewestFirst: false };
-/** What a server that is older than a selection is to be told of: it returns other records than were asked for. */
-export const SELECTION_IGNORED = "the server is too old to read by key or newest first; upgrade it";
-export const PREFIX_IGNORED = "the server is too old to read by key prefix; upgrade it";
 export class ReadMessage {
     constructor(fields) {
         const numbers = [];
@@ -27,8 +24,6 @@ export class ReadMessage {
         this.fields = fields;
         this.resumeOffset = numbers[/* CONSUME_STREAM_RESPONSE_RESUME_OFFSET_NUMBER */ 2] ?? 0;
         this.highWatermark = numbers[/* CONSUME_STREAM_RESPONSE_HIGH_WATERMARK_NUMBER */ 3] ?? 0;
-        this.isFiltered = numbers[/* CONSUME_STREAM_RESPONSE_FILTERED_NUMBER */ 7] === 1;
-        this.isFilteredByPrefix = numbers[/* CONSUME_STREAM_RESPONSE_FILTERED_BY_PREFIX_NUMBER */ 15] === 1;
         this.cleanOffset = numbers[/* CONSUME_STREAM_RESPONSE_CLEAN_OFFSET_NUMBER */ 13] ?? 0;
         this.topicId = numbers[/* CONSUME_STREAM_RESPONSE_TOPIC_ID_NUMBER */ 4] ?? 0;
         this.partition = numbers[/* CONSUME_STREAM_RESPONSE_PARTITION_NUMBER */ 14];
@@ -114,7 +109,7 @@ export async function* readOnce(options, position) {
     const silenceMs = calls.watchesSilence ? Number.POSITIVE_INFINITY : silenceMsOf(options);
     // A server sends nothing while it waits for a leader.
     let why = "the server did not respond, or found no leader in time";
-    const stop = () => silence.abort(calls.error("deadline_exceeded", why));
+    const stop = () => silence.abort(calls.timeoutError(why));
     let cancel = options.clock.schedule(silenceMs, stop);
     try {
         let offset;
@@ -123,8 +118,6 @@ export async function* readOnce(options, position) {
             // The records before the end exist, so heartbeats do not extend the wait for them.
             if (position.end && offset === message.resumeOffset)
                 continue;
-            if (offset === undefined)
-                checkSelection(options, message);
             offset = message.resumeOffset;
             cancel();
             why = "the server stopped responding";
@@ -139,14 +132,6 @@ export async function* readOnce(options, position) {
         cancel();
         silence.abort();
     }
-}
-/** @param message a page, or the first message of a stream @throws if the server has ignored a part of the selection */
-export function checkSelection({ calls, selection = EVERYTHING }, message) {
-    const { key, isPrefix, isNewestFirst } = selection;
-    if (isPrefix && key.length > 0 && !message.isFilteredByPrefix)
-        throw calls.error("unimplemented", PREFIX_IGNORED);
-    if ((key.length > 0 || isNewestFirst) && !message.isFiltered)
-        throw calls.error("unimplemented", SELECTION_IGNORED);
 }
 function silenceMsOf({ answerMs = 0 }) {
     return Math.min(Math.max(answerMs || SILENCE_MS_MAX, SILENCE_MS_MIN), SILENCE_MS_MAX);

@@ -121,8 +121,6 @@ function topicMethods(calls, log) {
         },
     };
 }
-/** Servers of the previous release need it. */
-const ALL_PARTITIONS = { includePartitions: true };
 /** The name by which requests address a topic, or one of its partitions. The only partition of a topic has the topic's own name. */
 async function addressOf(calls, name, partition) {
     if (partition === undefined)
@@ -133,10 +131,10 @@ async function addressOf(calls, name, partition) {
     return await calls.repeatable("TopicService/GetTopic", { topic: named }).then(() => named, (thrown) => (thrown.reason === "TOPIC_NOT_FOUND" ? name : Promise.reject(thrown)));
 }
 function groupMethods(calls) {
-    const get = (topic, group) => calls.repeatable("GroupService/GetGroup", { ...groupOf(topic, group), ...ALL_PARTITIONS });
+    const get = (topic, group) => calls.repeatable("GroupService/GetGroup", groupOf(topic, group));
     const updateGroup = async (topic, name, changes) => {
         const change = encodeChanges(GROUP_FIELDS, changes);
-        const request = { ...groupOf(topic, name), ...change, ...ALL_PARTITIONS };
+        const request = { ...groupOf(topic, name), ...change };
         const { group } = await (change
             ? calls.repeatable("GroupService/UpdateGroup", request)
             : get(topic, name));
@@ -150,7 +148,6 @@ function groupMethods(calls) {
                 ...groupOf(topic, group),
                 ...startOf(from),
                 settings: encoded,
-                ...ALL_PARTITIONS,
             };
             const created = await calls.create("GroupService/CreateGroup", request, ifExists);
             if (created !== undefined)
@@ -172,7 +169,7 @@ function groupMethods(calls) {
                 })),
             };
         },
-        listGroups: async (topic) => (await calls.list("GroupService/ListGroups", { ...topicOf(topic), ...ALL_PARTITIONS }, "groups")).map(decodeGroup),
+        listGroups: async (topic) => (await calls.list("GroupService/ListGroups", topicOf(topic), "groups")).map(decodeGroup),
         listKafkaGroups: async (topic) => decodeKafkaGroups(await calls.repeatable("GroupService/ListKafkaGroups", topicOf(topic))),
         updateGroup,
         async deleteGroup(topic, group) {
@@ -191,7 +188,7 @@ function groupMethods(calls) {
             const request = { ...names, ...(isResolved ? await resolve(calls, topic, to) : start) };
             // A retry would skip the records that were appended in the meantime.
             const send = start.lastRecords === 0 ? "once" : "repeatable";
-            const { offset, partitions = [], skippedRecords, } = await calls[send]("GroupService/MoveGroup", { ...request, ...ALL_PARTITIONS });
+            const { offset, partitions = [], skippedRecords, } = await calls[send]("GroupService/MoveGroup", request);
             return {
                 offset: partitions.length === 0 ? countOf(offset) : undefined,
                 skippedRecords: skippedRecords === undefined ? undefined : countOf(skippedRecords),
@@ -237,7 +234,7 @@ function jobMethods(calls) {
             const names = groupOf(topic, group);
             if (which !== "all")
                 return await settleEach("SkipAside", names, which);
-            const listed = await calls.list("GroupService/ListAside", { ...names, ...ALL_PARTITIONS }, "records", ({ offset, partition }) => ({ offset, partition }));
+            const listed = await calls.list("GroupService/ListAside", names, "records", ({ offset, partition }) => ({ offset, partition }));
             const letters = listed.map(({ offset, partition }) => ({
                 offset: countOf(offset),
                 partition: partition === undefined ? undefined : countOf(partition),

@@ -38,10 +38,11 @@ export async function createQueue(log, ...[topic, group, options = {}]) {
             ratePeriod: wanted.ratePeriodMs,
             decodeGrace: wanted.decodeGraceMs,
             skipTombstones: skipsTombstones || undefined,
-            deadLetterHold: wanted.deadLetterHoldMs,
         }),
     });
-    const found = await admin.getGroup(topic, group).then((existing) => existing.partitions?.some(({ isMissing }) => isMissing) ? createGroup(existing.settings.skipTombstones) : existing, async (error) => {
+    const found = await admin.getGroup(topic, group).then((existing) => existing.partitions?.some(({ isMissing }) => isMissing)
+        ? createGroup(existing.settings.skipTombstones)
+        : existing, async (error) => {
         if (error.reason === "TOPIC_NOT_FOUND")
             await log.createTopic(topic, defined({ partitions, retentionAge: retentionMs }));
         else if (error.reason !== "GROUP_NOT_FOUND")
@@ -57,7 +58,6 @@ export async function createQueue(log, ...[topic, group, options = {}]) {
         leaseMs: settings.lease,
         decodeGraceMs: settings.decodeGrace,
         holdsRetention: settings.holdsRetention,
-        deadLetterHoldMs: settings.deadLetterHold,
         concurrencyMax: settings.maxConcurrency,
         rateMax: settings.maxRate,
         ratePeriodMs: settings.ratePeriod,
@@ -104,7 +104,6 @@ function readOptions(options) {
         attemptsMax,
         retentionMs,
         holdsRetention: retentionMs ? true : undefined,
-        deadLetterHoldMs: retentionMs || undefined,
         leaseMs: msOf("lease"),
         decodeGraceMs: msOf("decodeGrace"),
         partitions,

@@ -7,7 +7,7 @@ export function topicOf(topic) {
     return { topic: toName(topic, "the topic") };
 }
 export function getTopic(calls, name) {
-    return calls.repeatable("TopicService/GetTopic", { ...topicOf(name), includePartitions: true });
+    return calls.repeatable("TopicService/GetTopic", topicOf(name));
 }
 export async function updateTopic(calls, name, changes) {
     const change = encodeChanges(TOPIC_FIELDS, changes);

@@ -704,8 +704,7 @@ export interface QueueOptions {
     /** How long the jobs of a worker that has died wait before another worker gets them. Defaults to 30 seconds. */
     readonly lease?: Duration;
     /**
-     * Finished jobs are removed once they are older than this. An unfinished job is kept, and with it the later jobs of
-     * its partition. So is a dead letter: for this long after its failure, or while it blocks its key.
+     * Finished jobs are removed once they are older than this. Unfinished jobs and dead letters are kept.
      * By default, all jobs are kept.
      */
     readonly retention?: Duration;

@@ -328,7 +328,7 @@ const ADVICE: Readonly<Partial<Record<ProblemKind, Advice>>> = {
   [ProblemKind.RECORDS_LOST]: ["lost records", RECOVER],
   [ProblemKind.DISK_FULL]: [
     "disk",
-    "Enlarge the disk, or remove old records with proglog topic trim. Writes resume automatically.",
+    "Enlarge the disk, let the consumer groups that hold back retention finish, or remove old records with proglog topic trim. Writes resume automatically.",
   ],
   [ProblemKind.DISK_SLOW]: [
     "disk",

@@ -1,4 +1,5 @@
 import { parsePartitionName } from "../../base/partitions.ts";
+import { describeHold } from "../../base/retention-hold.ts";
 import { serverName } from "../../base/server-names.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
 import { DAY_MS, printRoundedSize } from "../../base/units.ts";
@@ -85,7 +86,10 @@ export function problemsOf(
     if (typeof answer !== "object") continue;
     if (!answer.isReady) add("serverNotReady", `${name} is still recovering`, nodeId);
     if (answer.disk?.isFull === true) {
-      add("diskFull", `The disk of ${name} is full: free up space or trim topics`, nodeId);
+      const remedy = answer.hold
+        ? `. ${describeHold(answer.hold)}`
+        : ": free up space or trim topics";
+      add("diskFull", `The disk of ${name} is full${remedy}`, nodeId);
     }
     // A disk that explains the staleness is the only problem, so that its server may be restarted.
     if (answer.slowDisk) {

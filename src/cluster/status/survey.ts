@@ -32,6 +32,7 @@ import { catalogueProblemsOf, misplacementProblemsOf } from "./placement-problem
 import { type Answer, externalProblemsOf, problemsOf, retentionProblemsOf } from "./problems.ts";
 import { type Quarantine, quarantinesOf } from "./quarantines.ts";
 import { addressTakenProblem, secondClusterWarningsOf } from "./second-cluster.ts";
+import { SpaceHolder } from "./space-holder.ts";
 import { clusterTolerance, localTolerance } from "./tolerance.ts";
 
 const ANSWER_MS = 1_000;
@@ -48,6 +49,7 @@ const KEY_INDEX_BUILDS_MAX = 20;
 export class Survey {
   isReady = false;
   disk: DiskState | undefined;
+  readonly holder: SpaceHolder;
   readonly loadHistory: LoadHistory;
   readonly addressClaim: AddressClaim;
   readonly histories: Histories = {
@@ -80,6 +82,7 @@ export class Survey {
   ) {
     this.#meter = new LoadMeter(node, callCount);
     this.loadHistory = new LoadHistory(node, view, this.#meter);
+    this.holder = new SpaceHolder(node);
     this.addressClaim = addressClaim;
     this.#lagHistory = new LagHistory(node);
     this.#node = node;
@@ -132,6 +135,7 @@ export class Survey {
     return {
       isReady: this.isReady,
       disk: this.disk,
+      ...(this.holder.largest && { hold: this.holder.largest }),
       ...(slowDisk && { slowDisk }),
       ...(this.#view.freshness.isStale && { isStale: true }),
       ...(this.#node.server.bootstrapsAlone && { bootstrapsAlone: true }),

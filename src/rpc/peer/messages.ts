@@ -503,6 +503,7 @@ export function fromVitals({
   isFull,
   isStale = false,
   roomBytes = Number.POSITIVE_INFINITY,
+  spareBytes = Number.POSITIVE_INFINITY,
   syncLatencyMs,
 }: Vitals) {
   return {
@@ -513,6 +514,7 @@ export function fromVitals({
     diskFull: isFull,
     isStale,
     ...(Number.isFinite(roomBytes) && { roomBytes: BigInt(roomBytes) }),
+    ...(Number.isFinite(spareBytes) && { spareBytes: BigInt(spareBytes) }),
     ...(syncLatencyMs !== undefined && { syncLatencyMs: BigInt(syncLatencyMs) }),
   };
 }
@@ -525,6 +527,7 @@ function toVitals({
   diskFull,
   isStale,
   roomBytes,
+  spareBytes,
   syncLatencyMs,
 }: wire.Vitals): Vitals {
   return {
@@ -535,8 +538,13 @@ function toVitals({
     isFull: diskFull,
     ...(isStale && { isStale }),
     ...(roomBytes !== undefined && { roomBytes: Number(roomBytes) }),
+    ...(spareBytes !== undefined && { spareBytes: Number(spareBytes) }),
     ...(syncLatencyMs !== undefined && { syncLatencyMs: Number(syncLatencyMs) }),
   };
+}
+
+function toHold({ topic, group, bytes }: wire.RetentionHold) {
+  return { topic, group, bytes: Number(bytes) };
 }
 
 function toSlowDisk({ directory, syncMs, isStalled }: wire.SlowDisk): SlowDisk {
@@ -554,6 +562,7 @@ export function fromServerReport(report: ServerReport) {
     isStale: report.isStale === true,
     bootstrapsAlone: report.bootstrapsAlone === true,
     isAddressClaimed: report.isAddressClaimed === true,
+    ...(report.hold && { retentionHold: { ...report.hold, bytes: BigInt(report.hold.bytes) } }),
     ...(report.slowDisk && {
       slowDisk: { ...report.slowDisk, syncMs: BigInt(report.slowDisk.syncMs) },
     }),
@@ -613,6 +622,7 @@ export function toServerReport(message: wire.ReportResponse): ServerReport {
     ...(message.isStale && { isStale: true }),
     ...(message.bootstrapsAlone && { bootstrapsAlone: true }),
     ...(message.isAddressClaimed && { isAddressClaimed: true }),
+    ...(message.retentionHold && { hold: toHold(message.retentionHold) }),
     ...(message.slowDisk && { slowDisk: toSlowDisk(message.slowDisk) }),
     downNodes: downServerIds,
     leaderless: toTopicSet(message.leaderless),

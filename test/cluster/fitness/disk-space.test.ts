@@ -5,8 +5,11 @@ import { type TestContext, test } from "node:test";
 import { hasReason } from "../../../src/base/errors.ts";
 import { KIB, MIB } from "../../../src/base/units.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/definitions/settings.ts";
+import { OUTCOME_FAILED } from "../../../src/topics/groups/commands.ts";
+import type { PartitionGroups } from "../../../src/topics/topics.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { readAll } from "../../support/simulated/node.ts";
+import { append, drain, receive, settle } from "../../topics/delays/jobs.ts";
 
 const settings = {
   journalFileBytes: 2 * MIB,
@@ -101,6 +104,94 @@ for (const [cause, prepare] of Object.entries(CAUSES)) {
     });
   }
 }
+
+/** The group "abandoned" holds the expired records that fill three disks. The queue "mail" has expired jobs too. */
+async function startHeld(t: TestContext, sizesMib = [20, 20, 20]): Promise<Several> {
+  const cluster = await start(t, sizesMib);
+  const retention = { retentionAgeMs: 1_000 };
+  await cluster.create("mail", retention);
+  await cluster.run((await cluster.leads("events")).node.topics.update("events", retention, []));
+  for (const [name, group] of Object.entries({ events: "abandoned", mail: "mailer" }))
+    await cluster.run(
+      (await topicOf(cluster, name)).groups.create(group, 0, { holdsRetention: 1 }),
+    );
+  for (const value of ["1", "2"])
+    await cluster.run(append(await topicOf(cluster, "mail"), "k", value));
+  const { error } = await load(cluster);
+  assert.ok(hasReason(error, "DISK_FULL"), `${error}`);
+  await cluster.clock.advance(120_000);
+  return cluster;
+}
+
+async function topicOf(cluster: Several, name: string) {
+  return (await cluster.leads(name)).node.topics.topic(name);
+}
+
+async function assertRecovers(cluster: Several): Promise<void> {
+  const hasRoom = () => cluster.running().every(({ node }) => node.work.space.roomBytes > MIB);
+  await cluster.until(hasRoom, 300_000);
+  await cluster.clock.advance(2_000);
+  await cluster.append("default", "after");
+}
+
+test("full disks remove no job, name the group that holds them, and let workers free them", async (t) => {
+  const cluster = await startHeld(t);
+  const events = await topicOf(cluster, "events");
+  await assert.rejects(cluster.run(events.produce({ records })), { reason: "DISK_FULL" });
+  assert.equal(events.status().firstOffset, 0);
+  for (const { node } of cluster.running())
+    assert.partialDeepStrictEqual(node.work.survey.holder.largest, {
+      topic: "events",
+      group: "abandoned",
+    });
+
+  const mailed = await cluster.run(drain(await topicOf(cluster, "mail"), "mailer"));
+  assert.deepEqual(mailed, ["1", "2"]);
+  for (let left = events.status().nextOffset; left > 0;) {
+    const result = await cluster.run(receive(events, "abandoned", "m", 0, 5));
+    await cluster.run(settle(events, "abandoned", result));
+    left -= result.received.records.attempts.length;
+  }
+  await assertRecovers(cluster);
+  for (const { node } of cluster.running())
+    assert.equal(node.work.survey.holder.largest, undefined);
+});
+
+const RELEASES = {
+  "deleting the group": (groups: PartitionGroups) => groups.delete("abandoned"),
+  "turning the hold off": (groups: PartitionGroups) =>
+    groups.update("abandoned", { holdsRetention: 0 }, []),
+};
+
+for (const [remedy, release] of Object.entries(RELEASES)) {
+  test(`${remedy} frees disks of which another program has taken the rest`, async (t) => {
+    const cluster = await startHeld(t);
+    fillDisks(cluster);
+    await cluster.clock.advance(3_000);
+    await cluster.run<unknown>(release((await topicOf(cluster, "events")).groups));
+    await assertRecovers(cluster);
+  });
+}
+
+test("workers that keep failing leave room for a trim when the journals cannot grow", async (t) => {
+  const cluster = await startHeld(t);
+  const mail = await topicOf(cluster, "mail");
+  for (const { fs } of cluster.running())
+    fs.failNext({ op: "write", path: /\.free$/, times: 1e6 }, "ENOSPC");
+  const offsets = Array.from({ length: 10_000 }, (_, at) => 1_000 * at);
+  const failure = { deliveryId: 1, offsets, outcome: OUTCOME_FAILED, delayMs: 0, reason: "" };
+  const call = { group: "mailer", member: "m", sequence: 0, settlements: [failure] };
+  const failForEver = async () => {
+    for (let left = 2_000; left > 0; left -= 1) {
+      await cluster.run(mail.groups.settle(call));
+      await cluster.clock.advance(100);
+    }
+  };
+  await assert.rejects(failForEver(), { reason: /DISK_FULL|NOT_LEADER/ });
+  await cluster.clock.advance(3_000);
+  const topic = await topicOf(cluster, "mail");
+  assert.equal((await cluster.run(topic.trim(1))).firstOffset, 1);
+});
 
 test("a trim works after one disk has filled up while another server is down", async (t) => {
   const cluster = await start(t, [200, 16, 200]);

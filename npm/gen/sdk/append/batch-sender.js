@@ -44,7 +44,7 @@ export class BatchSender {
     /** The error of a batch whose deadline passed before it was sent: that of the batches before it, if they failed. */
     expired() {
         const message = `Cannot append: the record was not sent within ${this.timeoutMs} ms (timeoutMs)`;
-        const error = this.#failure ?? this.calls.error("deadline_exceeded", message);
+        const error = this.#failure ?? this.calls.timeoutError(message);
         return withMore(error, { mayBeDone: false });
     }
     async whenIdle() {

@@ -25,7 +25,7 @@ export function resume(call, group) {
 }
 async function setPaused({ log, options, sender, signal }, group, paused) {
     checkNoOptions(options);
-    const change = { settings: { paused }, updateMask: "paused", includePartitions: true };
+    const change = { settings: { paused }, updateMask: "paused" };
     const request = { topic: sender.topic.name, group, ...change };
     await new AdminCalls(log, signal).repeatable("GroupService/UpdateGroup", request);
 }

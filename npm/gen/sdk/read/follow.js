@@ -2,7 +2,7 @@
 import { onAbort } from "../../base/abortable.js";
 import { isStale } from "../../client-core/servers.js";
 import { splitFields } from "../../client-core/wire.js";
-import { canceled, LogError, withMore } from "../log-error.js";
+import { canceled } from "../log-error.js";
 import { report } from "../logging.js";
 import { SharedStream } from "../shared-worker/shared-stream.js";
 import { linkTo } from "../shared-worker/worker-link.js";
@@ -25,8 +25,6 @@ export function followCalls(log, worker) {
     /** The stream of this tab, or program. */
     const own = new SharedStream(calls);
     const link = worker && linkTo(worker, calls.clock);
-    /** False: the server is older than FollowService, and each read has a stream of its own. */
-    let isShared = true;
     async function* follow(request, signal) {
         const queue = new Queue();
         const subscription = link?.isUsable
@@ -50,12 +48,6 @@ export function followCalls(log, worker) {
                 subscription.take(message.length);
             }
         }
-        catch (thrown) {
-            if (!(thrown instanceof LogError) || thrown.code !== "unimplemented")
-                throw thrown;
-            isShared = false;
-            throw withMore(thrown, { isRetryable: true });
-        }
         finally {
             cancel();
             stop();
@@ -63,9 +55,7 @@ export function followCalls(log, worker) {
         }
     }
     return {
-        get watchesSilence() {
-            return isShared;
-        },
+        watchesSilence: true,
         subscribe: follow,
         onRetry(error, count, topic) {
             warnOfLimit(error);
@@ -77,10 +67,8 @@ export function followCalls(log, worker) {
             report(log, "warn", text, { topic, error });
         },
         failureOf: calls.failureOf,
-        error: calls.error,
+        timeoutError: calls.timeoutError,
         async *consumeStream(request, signal) {
-            if (!isShared)
-                return yield* calls.consumeStream(request, signal);
             const backlog = new Backlog(calls, request, signal);
             for (;;) {
                 yield* backlog.catchUp();

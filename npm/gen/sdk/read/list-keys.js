@@ -155,8 +155,7 @@ class KeyPages extends Pages {
         request.raw(this.#head).u8(/* LIST_KEYS_REQUEST_TOPIC_ID_TAG */ 0x30).varint(this.target.topicId);
         request.u8(/* LIST_KEYS_REQUEST_PAGE_SIZE_TAG */ 0x18).varint(keysMax);
         request.u8(/* LIST_KEYS_REQUEST_PAGE_TOKEN_TAG */ 0x22).sized(this.#token);
-        const isResuming = this.#firstBefore > 0 && this.#token.length === 0;
-        if (isResuming) {
+        if (this.#firstBefore > 0 && this.#token.length === 0) {
             request.u8(/* LIST_KEYS_REQUEST_READ_OFFSET_TAG */ 0x50).varint(this.readOffset);
             request.u8(/* LIST_KEYS_REQUEST_BEFORE_OFFSET_TAG */ 0x58).varint(this.#firstBefore);
         }
@@ -165,13 +164,8 @@ class KeyPages extends Pages {
         // The records, the ID, the clean offset and the partition have the field numbers of a ConsumeResponse.
         const page = new ReadMessage(splitFields(response));
         this.cleanOffset ||= page.cleanOffset;
-        const readOffset = numberIn(response, /* LIST_KEYS_RESPONSE_READ_OFFSET_TAG */ 0x10);
+        this.readOffset = numberIn(response, /* LIST_KEYS_RESPONSE_READ_OFFSET_TAG */ 0x10);
         this.#befores = contentsOf(response, /* LIST_KEYS_RESPONSE_BEFORE_OFFSETS_TAG */ 0x3a).flatMap(unpack);
-        const lacksBefores = this.#befores.length === 0 && contentsOf(response, /* LIST_KEYS_RESPONSE_RECORDS_TAG */ 0x0a).length > 0;
-        const isPaged = this.#firstBefore > 0 || this.#call.options.limit !== undefined;
-        if ((isPaged && lacksBefores) || (isResuming && readOffset !== this.readOffset))
-            throw calls.error("unimplemented", "the server is too old to list keys in pages; upgrade it");
-        this.readOffset = readOffset;
         [this.#token = new Uint8Array()] = contentsOf(response, /* LIST_KEYS_RESPONSE_NEXT_PAGE_TOKEN_TAG */ 0x2a);
         this.hasMore = this.#token.length > 0;
         return page;

@@ -102,7 +102,7 @@ async function* merged({ calls }, reading, layout, selected) {
             onRetry: reading.calls.onRetry,
             watchesSilence: true,
             failureOf: calls.failureOf,
-            error: calls.error,
+            timeoutError: calls.timeoutError,
             async *consumeStream(request, stop) {
                 const messages = reading.calls.subscribe(request, stop);
                 for await (const message of messages)

@@ -8,7 +8,7 @@ import { afterGrowth, formatCursor, } from "../../client-core/cursor.js";
 import { MESSAGE_BYTES_MAX } from "../../client-core/link-window.js";
 import { startAt } from "../../client-core/partition-feeds.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
-import { checkSelection, encodeRequest, ReadMessage, } from "../../client-core/reader.js";
+import { encodeRequest, ReadMessage, } from "../../client-core/reader.js";
 import { splitFields } from "../../client-core/wire.js";
 import { selectionOf } from "../arguments.js";
 import { checkKnown, invalid, toCount } from "../input.js";
@@ -208,8 +208,6 @@ class OlderPages extends Pages {
         const request = new ByteWriter().raw(head).u8(/* CONSUME_REQUEST_MAX_BYTES_TAG */ 0x40);
         request.varint(this.#bytesMax).u8(/* CONSUME_REQUEST_MAX_RECORDS_TAG */ 0x38).varint(recordsMax);
         const response = await calls.call("LogService/Consume", request.finish(), signal);
-        const message = new ReadMessage(splitFields(response));
-        checkSelection({ calls, selection }, message);
-        return message;
+        return new ReadMessage(splitFields(response));
     }
 }

@@ -90,7 +90,7 @@ export class SharedStream {
         const heartbeatMs = this.#calls.urls.length > 1 ? HEARTBEAT_MS : ANSWER_SILENCE_MS / 2;
         request.u8(/* FOLLOW_REQUEST_HEARTBEAT_INTERVAL_TAG */ 0x12).sized(encodeDuration(heartbeatMs));
         const onSilence = () => {
-            stream.abort(this.#calls.error("deadline_exceeded", "the server stopped responding"));
+            stream.abort(this.#calls.timeoutError("the server stopped responding"));
         };
         let cancel = clock.schedule(ANSWER_SILENCE_MS, onSilence);
         let error = ended();

@@ -6,7 +6,6 @@ import { ConsumedRecord } from "../../client-core/consumed-record.js";
 import { CALLS_AT_ONCE, layoutOf } from "../../client-core/partition-layout.js";
 import { read } from "../../client-core/reader.js";
 import { readSnapshot } from "../keys/keys.js";
-import { LogError } from "../log-error.js";
 import { Received } from "../values/values.js";
 const TRIES_MAX = 10;
 /** Reads keys of any partitions. A topic that is partitioned by client gives a state for each key in each partition. */
@@ -75,8 +74,6 @@ async function readRecords(source, key, from) {
         topic: chosen === undefined ? source.name : partitionName(source.name, chosen),
         topicId: 0,
         start: { offset: from },
-        // The response has the end of the compacted records, but at most this value, or `from` without one.
-        cleanOffset: from && from + 1,
         selection: { key, isNewestFirst: false, requiresUncompacted: true },
         end: "end",
         triesMax: TRIES_MAX,
@@ -88,9 +85,6 @@ async function readRecords(source, key, from) {
     let end = { name: topic, topicId: 0, since: 0 };
     for await (const message of messages) {
         const { partition, topicId, resumeOffset: since } = message;
-        // An older server ignores `requiresUncompacted`.
-        if (message.cleanOffset > from)
-            throw new LogError(`Cannot read a history in topic "${topic}" from offset ${from}: compaction may have removed some of its records`, { code: "out_of_range", reason: "OFFSET_OUT_OF_RANGE", metadata: { topic } });
         message.forEachRecord(record, () => records.push(new Received(record, partition)) > 0);
         end = {
             name: partition === undefined ? topic : partitionName(topic, partition),

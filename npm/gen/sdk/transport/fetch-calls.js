@@ -72,9 +72,8 @@ export class FetchCalls {
             throw error;
         }
     }
-    error(code, message) {
-        const isRetryable = code === "deadline_exceeded";
-        return new LogError(message, { code, isRetryable, mayBeDone: isRetryable });
+    timeoutError(message) {
+        return new LogError(message, { code: "deadline_exceeded", isRetryable: true, mayBeDone: true });
     }
     /** A connection that was idle may be closed just when a call begins: that call is made once more. */
     async #inTurn(signal, call) {
@@ -95,7 +94,7 @@ export class FetchCalls {
         const late = new AbortController();
         const answerMs = ANSWER_MS + waitMs + request.length / SLOW_LINE_BYTES_PER_MS;
         const timeoutMs = Math.ceil(Math.max(1, Math.min(answerMs, leftMs)));
-        const cancel = this.clock.schedule(timeoutMs, () => late.abort(this.error("deadline_exceeded", `Cannot call ${server}: the request timed out`)));
+        const cancel = this.clock.schedule(timeoutMs, () => late.abort(this.timeoutError(`Cannot call ${server}: the request timed out`)));
         // Runtimes keep a signal of `AbortSignal.any` alive while it has a listener, so `fetch` must not get one. This one only
         // avoids Node.js's warning about many listeners on the caller's signal.
         const stop = signal && onAbort(AbortSignal.any([signal]), () => late.abort(signal.reason));

@@ -539,6 +539,8 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
    * `filtered` in the response. Unless `erase_deleted_keys` is false, the records of a key
    * begin with its last tombstone.
    *
+   * To read all keys, omit it: a request in JSON is refused if it has this field as "" or null.
+   *
    * @generated from field: bytes key = 11;
    */
   key: Uint8Array;
@@ -569,8 +571,8 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
   includeOpenTransactions: boolean;
 
   /**
-   * Selects the records whose key begins with `key`. The request must then name a partition
-   * if the topic has several. Check `filtered_by_prefix` in the response.
+   * Selects the records whose key begins with `key`, which must not be empty. The request must
+   * then name a partition if the topic has several. Check `filtered_by_prefix` in the response.
    *
    * @generated from field: bool key_is_prefix = 15;
    */
@@ -1024,7 +1026,8 @@ export type ListKeysRequest = Message<"proglog.v1.ListKeysRequest"> & {
   topic: string;
 
   /**
-   * Only keys that begin with these bytes are listed. Up to 1,024 bytes. Empty lists all keys.
+   * Only keys that begin with these bytes are listed. Up to 1,024 bytes. To list all keys,
+   * omit it: a request in JSON is refused if it has this field or `key` only as "" or null.
    *
    * @generated from field: bytes key_prefix = 2;
    */
@@ -1078,7 +1081,7 @@ export type ListKeysRequest = Message<"proglog.v1.ListKeysRequest"> & {
    * Lists the keys that a tombstone would delete, in no particular order, as records that have
    * only a key. They include HTTP streams without data, and keys whose latest record is a
    * tombstone that has left their history, such as a null value of a Kafka producer. A key that
-   * has only delayed jobs left may appear more than once.
+   * has only delayed jobs left may appear more than once. It needs `key` or `key_prefix`.
    *
    * @generated from field: bool deletable = 9;
    */

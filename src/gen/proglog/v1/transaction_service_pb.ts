@@ -87,7 +87,8 @@ export const CommitRequestSchema: GenMessage<CommitRequest> = /*@__PURE__*/
   messageDesc(file_proglog_v1_transaction_service, 0);
 
 /**
- * Records for one topic. The caller needs the `produce` permission on it.
+ * Records for one topic. The caller needs the `produce` permission on it, and `delete` on
+ * the key of each tombstone.
  *
  * @generated from message proglog.v1.TransactionAppend
  */
