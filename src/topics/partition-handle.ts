@@ -4,6 +4,7 @@ import { type RecordSpans, spansOf } from "../base/bytes.ts";
 import type { Clock, Logger } from "../base/environment.ts";
 import { assert, elementAt, hasReason, ProglogError, withOutcome } from "../base/errors.ts";
 import type { HasLevel } from "../base/features.ts";
+import { LEVELS } from "../base/features.ts";
 import type { Freshness } from "../base/freshness.ts";
 import type { Generations } from "../base/generations.ts";
 import { RELAY_PRODUCER_PREFIX } from "../base/job-identity.ts";
@@ -73,7 +74,7 @@ import type { PartitionMachine } from "./replica/partition-machine.ts";
 import { Schedules } from "./schedules/schedules.ts";
 import type { UnchangedHashes } from "./state/batches.ts";
 import type { CommandOf, ProposedAppend, ProposedCommand } from "./state/commands.ts";
-import { waitingRangeOf } from "./state/erasure-point.ts";
+import { type ErasureStep, type PromisedErasure, waitingRangeOf } from "./state/erasure-point.ts";
 import type { CommandOutcome } from "./state/partition-state.ts";
 import { hasArchivedName } from "./state/restore-point.ts";
 import type {
@@ -655,12 +656,19 @@ export class PartitionHandle implements Partition {
     await this.#propose({ kind: "index-keys" }, "index-keys", { caller });
   }
 
-  /** Makes the tombstones below the offset erase the earlier records of their keys, as far as the settings let them. */
-  async eraseKeys(endOffset: number): Promise<void> {
-    const { eraseDeletedKeys: mode = ERASE_OFF } = this.#replica.state.settings;
-    if (mode === ERASE_OFF) return;
-    const kind = mode === ERASE_ON ? "erase-keys" : "erase-marked-keys";
-    await this.#propose({ kind, endOffset }, "compacted");
+  /** Makes the tombstones of the step erase the earlier records of their keys. */
+  async eraseKeys(step: ErasureStep): Promise<void> {
+    const { endOffset, isAll, postponed, released } = step;
+    const command: ProposedCommand =
+      postponed.length + released.length > 0
+        ? { kind: "erase-keys-except", ...step }
+        : { kind: isAll ? "erase-keys" : "erase-marked-keys", endOffset };
+    await this.#propose(command, "compacted");
+  }
+
+  /** Notes that no tombstone of this promise is waiting any more. */
+  async endPromise(promised: PromisedErasure): Promise<void> {
+    await this.#propose({ kind: "end-promise", ...promised }, "compacted");
   }
 
   /** Makes all replicas erase copies of delayed records. */
@@ -673,10 +681,12 @@ export class PartitionHandle implements Partition {
     const stamping = changes.stampWriter ?? 0;
     this.#stampingUpdates += stamping;
     try {
-      const makesRoom = SPACE_SETTINGS.some(
-        (name) => changes[name] !== undefined || cleared.includes(name),
-      );
-      await this.#propose({ kind: "settings", changes, cleared }, "settings", { makesRoom });
+      const isNamed = (name: keyof TopicSettings & StoredSettingName) =>
+        changes[name] !== undefined || cleared.includes(name);
+      const promises = isNamed("eraseDeletedKeys") && this.groups.led.hasLevel(LEVELS.heldErasure);
+      const kind = promises ? "settings-promising" : "settings";
+      const makesRoom = SPACE_SETTINGS.some(isNamed);
+      await this.#propose({ kind, changes, cleared }, "settings", { makesRoom });
     } finally {
       this.#stampingUpdates -= stamping;
     }

@@ -112,7 +112,7 @@ export class ImmediateErasure {
     const { keyErasure, startOffset } = machine.state;
     if (startOffset === 0 || keyErasure.endOffset > 0) return undefined;
     if (machine.copies.holdsPlans) return "servers";
-    await handle.eraseKeys(startOffset);
+    await handle.eraseKeys({ endOffset: startOffset, isAll: false, postponed: [], released: [] });
     return undefined;
   }
 

@@ -6,7 +6,12 @@ import { ifSound } from "../../storage/errors.ts";
 import { ErasedJobs } from "../../topics/jobs/erased-jobs.ts";
 import { UNKNOWN, type WaitForIndex } from "../../topics/keys/key-query.ts";
 import type { PartitionMachine } from "../../topics/replica/partition-machine.ts";
-import { erasesKeys, type KeyErasure, waitingRangeOf } from "../../topics/state/erasure-point.ts";
+import {
+  erasesKeys,
+  erasingRangeOf,
+  type KeyErasure,
+  waitingRangeOf,
+} from "../../topics/state/erasure-point.ts";
 import type { ArchivedOffsets } from "../backup/archived-offsets.ts";
 import type { KeyErasureStatus } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
@@ -130,7 +135,8 @@ export class KeyErasurePlanner {
     if (!isOutOfSpace && !(await this.#archived.confirm(replica, state.startOffset, endOffset)))
       return "archive";
     if (machine.copies.holdsPlans) return "servers";
-    await handle.eraseKeys(endOffset);
+    const isAll = erasingRangeOf(state).markedFrom === undefined;
+    await handle.eraseKeys({ endOffset, isAll, postponed: [], released: [] });
     return undefined;
   }
 

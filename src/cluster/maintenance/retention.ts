@@ -30,6 +30,7 @@ import { type CompactionHost, nextEnd } from "../../topics/cleanup/compactor.ts"
 import { segmentBytesOf } from "../../topics/cleanup/retention.ts";
 import { nextErasure } from "../../topics/delays/erasure.ts";
 import { nextErasedEnd } from "../../topics/erasure/aborted-eraser.ts";
+import { firstUnfinishedFrom } from "../../topics/groups/dead-letters/retention.ts";
 import { isClockSet, TIME_AHEAD_US_MAX } from "../../topics/records/append-times.ts";
 import { erasesKeys } from "../../topics/state/erasure-point.ts";
 import type { Archiver } from "../backup/archiver.ts";
@@ -244,7 +245,7 @@ export class Retention {
     const isOutOfSpace = await reports.isOutOfSpace(topic);
     // If a record is removed before it is archived, the times at which it was the latest one cannot be restored.
     const heldFrom = isOutOfSpace ? dueOffset : archived.of(topic);
-    const { oldestOffset: waitingFrom } = replica.state.delays.waiting;
+    const waitingFrom = this.#unfinishedFrom(topic);
     const wanted = Math.min(dueOffset, heldFrom, waitingFrom);
     const mayAdvance =
       wanted > point.endOffset &&
@@ -258,7 +259,8 @@ export class Retention {
     if (isRaised) {
       // Records do not count while their compaction is pending, so retention must get a turn between two compactions.
       await this.#trim(topic, reports);
-      if (replica.copies.holdsPlans) return;
+      const isHeld = mayAdvance && this.#unfinishedFrom(topic) < endOffset;
+      if (replica.copies.holdsPlans || isHeld) return;
       await topic.handle.compact({ endOffset, ...marks });
     }
     const { compactionMaxLagMs } = replica.effectiveSettings;
@@ -267,6 +269,14 @@ export class Retention {
       await topic.handle.eraseCopies(erasure);
     if (mayAdvance || Math.min(dueOffset, waitingFrom) <= point.endOffset)
       this.overdue.advanced("plan", topic.entry.id);
+  }
+
+  /** Compaction stops at a delayed record that waits, and at an unfinished job of a group that holds retention. */
+  #unfinishedFrom({ machine: { state } }: LocalReplica): number {
+    const heldFrom = state.groups.heldFrom((group) =>
+      firstUnfinishedFrom(group, state.startOffset),
+    );
+    return Math.min(heldFrom ?? Number.POSITIVE_INFINITY, state.delays.waiting.oldestOffset);
   }
 
   /**

@@ -69,19 +69,12 @@ export class KeyEraser {
     return this.#doneOffset < this.#topic.state.keyErasure.endOffset && this.#options.mayReplace();
   }
 
-  forgetProgress(): void {
-    const { log } = this.#topic;
-    if (this.#doneOffset > 0)
-      log.compacted = { ...(log.compacted ?? NOT_COMPACTED), keysErasedOffset: 0 };
-  }
-
-  /** Must be called when the state has replaced the erasure `last`. @returns whether some work must be repeated */
-  followErasure(last: KeyErasure): boolean {
+  /** Must be called when the state has replaced the erasure `last`, because some work may have to be repeated. */
+  followErasure(last: KeyErasure): void {
     const { log, state } = this.#topic;
     const keysErasedOffset = repeatedFrom(last, state.keyErasure);
     if (keysErasedOffset < this.#doneOffset)
       log.compacted = { ...(log.compacted ?? NOT_COMPACTED), keysErasedOffset };
-    return keysErasedOffset < Number.POSITIVE_INFINITY;
   }
 
   /**

@@ -65,7 +65,7 @@ import {
   type ProposedCommand,
 } from "../state/commands.ts";
 import { EntryDecoder } from "../state/entry-decoder.ts";
-import { widens } from "../state/erasure-point.ts";
+import { repeatedFrom } from "../state/erasure-point.ts";
 import { Fingerprints } from "../state/fingerprints.ts";
 import { refusalOfCommand } from "../state/levels.ts";
 import { decodePartitionData } from "../state/partition-data.ts";
@@ -349,7 +349,10 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     if (accepted.parts.length > 0) this.#append(accepted.parts, index, held);
     accepted.release();
     this.#followIds();
-    if (widens(keyErasure, this.state.keyErasure)) this.#eraseAgain();
+    if (keyErasure !== this.state.keyErasure) {
+      this.keyEraser.followErasure(keyErasure);
+      this.keys.followState();
+    }
     if (deletionsEnd === 0 && this.state.deletionsEnd > 0) this.keys.followState();
     this.fingerprints.afterEntry(index, outcomes);
     this.#wakeReaders();
@@ -361,15 +364,9 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
 
   #removalPlanned({ kind }: PartitionCommand, index: number): void {
     this.copies.removalPlanned(index);
-    if (kind !== "erase-keys" && kind !== "erase-marked-keys") return;
+    if (!KEY_ERASURES.includes(kind)) return;
     this.erasureCount += 1;
     this.compactor.dropFromMemory(this.state.keyErasure.recordsEnd);
-    this.keys.followState();
-  }
-
-  #eraseAgain(): void {
-    this.keyEraser.forgetProgress();
-    this.keys.followState();
   }
 
   /** An occurrence has an ID, so other appends cost nothing. It is never in a transaction, which could abort. */
@@ -693,9 +690,10 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.#configure(settings);
     const received = await this.#received.receive({ startOffset, nextOffset }, source);
     const { compacted } = received;
+    const keysErasedOffset = repeatedFrom(this.state.keyErasure, state.keyErasure);
     const extent =
-      compacted && widens(this.state.keyErasure, state.keyErasure)
-        ? { ...received, compacted: { ...compacted, keysErasedOffset: 0 } }
+      compacted && keysErasedOffset < (compacted.keysErasedOffset ?? 0)
+        ? { ...received, compacted: { ...compacted, keysErasedOffset } }
         : received;
     const captured = { startOffset, nextOffset, extent, state: bytes, ...repeatedOf(state) };
     this.#prepared.set(captured, state);
@@ -707,7 +705,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.#received.adopt();
     const { keyErasure } = this.state;
     this.state.become(this.#prepared.get(captured) ?? PartitionState.decode(captured.state));
-    if (widens(keyErasure, this.state.keyErasure)) this.keyEraser.forgetProgress();
+    this.keyEraser.followErasure(keyErasure);
     if (this.state.keyErasure.endOffset > 0) this.erasureCount += 1;
     this.effectiveSettings = this.#configure();
     this.copies.stateReplaced();
@@ -826,10 +824,12 @@ async function findDifference(own: History, other: History): Promise<number | un
   }
 }
 
+const KEY_ERASURES = ["erase-keys", "erase-marked-keys", "erase-keys-except"];
+
 /** Whether the command lets compaction or erasure remove more records. */
 function plansRemoval(command: PartitionCommand): boolean {
   if (command.kind === "transaction") return command.command.kind === "erase-aborted";
-  return ["compact", "erase-copies", "erase-keys", "erase-marked-keys"].includes(command.kind);
+  return ["compact", "erase-copies", ...KEY_ERASURES].includes(command.kind);
 }
 
 /** Whether the command may be one of `ErasedJobs`. The reason why such a job failed may quote its record. */
@@ -848,7 +848,7 @@ function compactionUnsaved(topic: string): ProglogError {
 
 /** What is saved outside the checkpoint too, for the case that it is lost. */
 function repeatedOf({ usesTransactions, keyErasure, compaction }: PartitionState) {
-  const { isRepeated, ...offsets } = keyErasure;
+  const { isRepeated, promised, ...offsets } = keyErasure;
   const erased = { ...offsets, compactedTo: compaction.endOffset };
   return { usesTransactions, ...(keyErasure.endOffset > 0 && { erased }) };
 }

@@ -50,6 +50,7 @@ import {
   CONDITIONS_OF_TRANSACTIONS,
   encodeBatches,
 } from "./batches.ts";
+import { ERASURE_STEP, PROMISED_ERASURE } from "./erasure-point.ts";
 import { RECORD_SIZES } from "./record-sizes.ts";
 
 /**
@@ -118,6 +119,7 @@ const SETTING_NAMES: Codec<readonly StoredSettingName[]> = {
   write: (writer, names) => TOPIC_SETTING_TABLE.writeNames(writer, names),
   read: (reader) => TOPIC_SETTING_TABLE.readNames(reader),
 };
+const SETTINGS_CHANGE = struct({ changes: TOPIC_SETTING_TABLE, cleared: SETTING_NAMES });
 
 /** All bytes that are left: places in the entry, not a copy. */
 const REST: Codec<Uint8Array> = {
@@ -169,7 +171,7 @@ const LOSSES = listOf(struct({ group: TEXT, total: INTEGER }));
 const SINGLE_COMMANDS = {
   open: [2, struct({ producerId: TEXT })],
   trim: [3, struct({ beforeOffset: INTEGER })],
-  settings: [4, struct({ changes: TOPIC_SETTING_TABLE, cleared: SETTING_NAMES })],
+  settings: [4, SETTINGS_CHANGE],
   /** Append times go on from the leader's clock, also when the last one is later. */
   clock: [6, struct({})],
   /** Raises the topic's `CompactionPoint`, or some of it. */
@@ -244,6 +246,12 @@ const SINGLE_COMMANDS = {
   "erase-keys": [34, struct({ endOffset: INTEGER })],
   /** As `erase-keys`, for the tombstones that are marked as erasing. */
   "erase-marked-keys": [49, struct({ endOffset: INTEGER })],
+  /** As one of those two. It also postpones tombstones, and releases postponed ones. */
+  "erase-keys-except": [57, ERASURE_STEP],
+  /** As `settings`. If that weakens `erase-deleted-keys`, the waiting tombstones erase nevertheless. */
+  "settings-promising": [58, SETTINGS_CHANGE],
+  /** Clears `KeyErasure.promised`, if it has this value. */
+  "end-promise": [59, PROMISED_ERASURE],
 } as const satisfies CommandFormats;
 
 type SingleCommand = OfKind<typeof SINGLE_COMMANDS>;
@@ -512,6 +520,7 @@ const MAKING_ROOM: ReadonlySet<string> = new Set([
   "trim-keeping",
   "keep-jobs",
   "settings",
+  "settings-promising",
   "archived",
   "transaction",
 ]);

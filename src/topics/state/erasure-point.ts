@@ -239,9 +239,12 @@ export function keyErasureAfter(
   };
 }
 
-/** Keeps what the present setting has promised. It precedes a change that weakens the setting. */
-export function withPromise(state: ErasingState): KeyErasure {
-  if (uncoveredRangeOf(state) === undefined) return state.keyErasure;
+/** Keeps what the present setting has promised, if the next one is weaker. */
+export function withPromise(state: ErasingState, next: TopicSettings): KeyErasure {
+  const mode = next.eraseDeletedKeys;
+  const isKept = mode === ERASE_ON || mode === state.settings.eraseDeletedKeys;
+  const isRaised = mode === ERASE_AUTO && state.settings.eraseDeletedKeys !== ERASE_ON;
+  if (isKept || isRaised || uncoveredRangeOf(state) === undefined) return state.keyErasure;
   const { before: endOffset, markedFrom: unmarkedEnd = endOffset } = erasingRangeOf(state);
   return { ...state.keyErasure, promised: { endOffset, unmarkedEnd } };
 }

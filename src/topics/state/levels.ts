@@ -4,15 +4,24 @@ import type { ProglogError } from "../../base/errors.ts";
 import { type HasLevel, LEVELS, levelRefusal, needLevel } from "../../base/features.ts";
 import type { GroupCommand } from "../groups/commands.ts";
 import type { ProposedCommand } from "./commands.ts";
+import { hasExceptions } from "./erasure-point.ts";
 import type { PartitionState } from "./partition-state.ts";
 
 const SKIPPING = "make a consumer group skip tombstones, as a new queue does";
+
+const ERASURE_COMMANDS: ReadonlySet<ProposedCommand["kind"]> = new Set([
+  "erase-keys-except",
+  "settings-promising",
+  "end-promise",
+]);
 
 /** See `StateMachine.levelRefusal`. */
 export function refusalOfCommand(
   hasLevel: HasLevel,
   command: ProposedCommand,
 ): ProglogError | undefined {
+  if (ERASURE_COMMANDS.has(command.kind))
+    return levelRefusal(hasLevel, LEVELS.heldErasure, `replicate the command "${command.kind}"`);
   if (command.kind === "keep-jobs" || command.kind === "trim-keeping")
     return levelRefusal(hasLevel, LEVELS.keptLetters, "let retention pass a dead letter");
   return command.kind === "group" ? refusalOfGroupCommand(hasLevel, command.command) : undefined;
@@ -44,6 +53,8 @@ function refusalOfGroupCommand(
 
 /** Refuses an archived state that a server of the previous release could not read. @throws FEATURE_LEVEL_LOW */
 export function needLevelOfState(hasLevel: HasLevel, archived: PartitionState): void {
+  if (hasExceptions(archived.keyErasure))
+    needLevel(hasLevel, LEVELS.heldErasure, "restore a topic with a postponed erasure");
   if (archived.kept.isUsed)
     needLevel(hasLevel, LEVELS.keptLetters, "restore a topic that has kept dead letters");
   for (const { settings, state } of archived.groups.all()) {

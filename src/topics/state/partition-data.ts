@@ -331,7 +331,7 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
   keyErasure: {
     tag: 27,
     codec: KEY_ERASURE,
-    isUsed: ({ endOffset }) => endOffset > 0,
+    isUsed: ({ endOffset, promised }) => endOffset > 0 || promised !== undefined,
   },
   deletionsEnd: {
     tag: 30,

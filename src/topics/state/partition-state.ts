@@ -31,7 +31,7 @@ import type { TransactionTable } from "../transactions/table.ts";
 import type { TransactionalIdTable } from "../transactions/transactional-ids.ts";
 import type { AppendCommand, UnchangedHashes } from "./batches.ts";
 import type { CommandOf, PartitionCommand } from "./commands.ts";
-import { type KeyErasure, keyErasureAfter } from "./erasure-point.ts";
+import { type KeyErasure, keyErasureAfter, withoutPromise, withPromise } from "./erasure-point.ts";
 import {
   type ArchivedPoint,
   type CompactionPoint,
@@ -457,10 +457,19 @@ export class PartitionState {
       case "keep-jobs":
         return this.#keepJobs(command);
       case "settings":
-        this.#changeSettings(
-          TOPIC_SETTING_TABLE.change(data.settings, command.changes, command.cleared),
+      case "settings-promising": {
+        const settings = TOPIC_SETTING_TABLE.change(
+          data.settings,
+          command.changes,
+          command.cleared,
         );
+        if (command.kind === "settings-promising") data.keyErasure = withPromise(this, settings);
+        this.#changeSettings(settings);
         return { kind: "settings", settings: data.settings };
+      }
+      case "end-promise":
+        data.keyErasure = withoutPromise(data.keyErasure, command);
+        return { kind: "compacted" };
       case "clock":
         this.#resetTime(command.clockUs);
         return { kind: "clock" };
@@ -485,6 +494,7 @@ export class PartitionState {
         return { kind: "compacted" };
       case "erase-keys":
       case "erase-marked-keys":
+      case "erase-keys-except":
         if (command.endOffset > removableEndOf(data))
           return refuse("OFFSET_OUT_OF_RANGE", { offset: command.endOffset });
         data.keyErasure = keyErasureAfter(data.keyErasure, command, data.delays.copies.end);

@@ -51,6 +51,19 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
   "erase-copies": { kind: "erase-copies", endOffset: 0, kept: [1] },
   "erase-keys": { kind: "erase-keys", endOffset: 1 },
   "erase-marked-keys": { kind: "erase-marked-keys", endOffset: 1 },
+  "erase-keys-except": {
+    kind: "erase-keys-except",
+    endOffset: 2,
+    isAll: true,
+    postponed: [1],
+    released: [0],
+  },
+  "settings-promising": {
+    kind: "settings-promising",
+    changes: { eraseDeletedKeys: 0 },
+    cleared: [],
+  },
+  "end-promise": { kind: "end-promise", endOffset: 2, unmarkedEnd: 1 },
   "reset-id-times": { kind: "reset-id-times" },
   group: {
     kind: "group",

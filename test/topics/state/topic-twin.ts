@@ -61,6 +61,9 @@ export class TopicTwin {
       case "index-keys":
       case "erase-keys":
       case "erase-marked-keys":
+      case "erase-keys-except":
+      case "settings-promising":
+      case "end-promise":
       case "compact":
       case "restore":
       case "restore-state":

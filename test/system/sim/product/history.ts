@@ -46,6 +46,8 @@ export interface Moment {
   readonly hasTransactions?: boolean;
   /** For each consumer group, the offset below which it has finished all records. */
   readonly groups: ReadonlyMap<string, number>;
+  /** The groups that hold retention. */
+  readonly holders?: ReadonlySet<string>;
   /** Compaction may have removed records that others below this offset supersede. */
   readonly compactedTo: number;
   /** How many records at its end compaction must leave alone. Infinite while compaction is off. */
@@ -58,6 +60,8 @@ export interface Moment {
   readonly erasedTo: number;
   /** Below this offset, so have the unmarked ones. */
   readonly unmarkedTo: number;
+  /** The tombstones at these offsets are exceptions, because their keys had unfinished jobs. */
+  readonly postponed: readonly number[];
 }
 
 const EMPTY: Moment = {
@@ -72,6 +76,7 @@ const EMPTY: Moment = {
   erasesAll: false,
   erasedTo: 0,
   unmarkedTo: 0,
+  postponed: [],
 };
 
 /** What is fixed when a topic is created. */
@@ -287,16 +292,23 @@ export class TopicHistory {
     { offset, originalOffset = offset, key }: Entry,
     endOffset: number,
     unmarkedTo: number,
+    postponed: readonly number[] = [],
   ): boolean {
     return this.between(originalOffset + 1, endOffset).some(
-      (later) => later.key === key && isErasing(later, unmarkedTo),
+      (later) =>
+        later.key === key && isErasing(later, unmarkedTo) && !postponed.includes(later.offset),
     );
   }
 
   /** Whether that erasure must remove the record. */
-  mustBeErased(entry: Entry, { erasedTo, unmarkedTo }: Erased): boolean {
+  mustBeErased(entry: Entry, { erasedTo, unmarkedTo, postponed }: Erased): boolean {
     const after = Math.max(entry.originalOffset ?? entry.offset, this.plainlyCompactedTo - 1);
-    return this.#isDeletedBelow({ ...entry, originalOffset: after }, erasedTo, unmarkedTo);
+    return this.#isDeletedBelow(
+      { ...entry, originalOffset: after },
+      erasedTo,
+      unmarkedTo,
+      postponed,
+    );
   }
 
   /** Whether a read by key or prefix may skip the record, and the record may be canceled if it is delayed. */
@@ -324,7 +336,7 @@ export class TopicHistory {
   }
 }
 
-export type Erased = Pick<Moment, "erasedTo" | "unmarkedTo">;
+export type Erased = Pick<Moment, "erasedTo" | "unmarkedTo" | "postponed">;
 
 /** How far a topic is erased once all tombstones that its setting lets erase have done so. */
 export function dueErasure({
@@ -333,10 +345,12 @@ export function dueErasure({
   nextOffset,
   erasedTo,
   unmarkedTo,
+  postponed,
 }: Moment): Erased {
   return {
     erasedTo: erasesKeys ? nextOffset : erasedTo,
     unmarkedTo: erasesAll ? nextOffset : unmarkedTo,
+    postponed,
   };
 }
 

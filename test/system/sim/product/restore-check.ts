@@ -142,6 +142,7 @@ function compare(
     const erasedMin = {
       erasedTo: Math.min(earliest?.erasedTo ?? 0, nextOffset),
       unmarkedTo: Math.min(earliest?.unmarkedTo ?? 0, nextOffset),
+      postponed: earliest?.postponed ?? [],
     };
     const returned = records.find(
       (one) => expected.mustBeErased(one, erasedMin) && !expected.mustBeErased(one, restored.now),

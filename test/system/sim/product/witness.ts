@@ -258,7 +258,9 @@ function decide(
 
 function momentOf({ state, effectiveSettings }: LocalReplica["machine"], timeUs: number): Moment {
   const groups = new Map<string, number>();
+  const holders = new Set<string>();
   for (const { name, state: group } of state.groups.all()) {
+    if (group.settings.holdsRetention === 1) holders.add(name);
     groups.set(name, oldestOpenOf(group));
   }
   const { compaction, conflictWindowRecords } = effectiveSettings;
@@ -271,6 +273,7 @@ function momentOf({ state, effectiveSettings }: LocalReplica["machine"], timeUs:
     logEndOffset: state.nextOffset,
     hasTransactions: state.transactions.lastUseUs > 0,
     groups,
+    holders,
     compactedTo: state.compaction.endOffset,
     protectedCount: compaction === 0 ? Number.POSITIVE_INFINITY : conflictWindowRecords,
     ...erasureOf(state),

@@ -1,6 +1,6 @@
 /* One generator for each kind of replicated command. A new kind does not compile until it has one. */
 import { AbortSource } from "../../../../src/base/abortable.ts";
-import { ERASE_AUTO, ERASE_ON } from "../../../../src/base/setting-definitions.ts";
+import { ERASE_AUTO, ERASE_OFF, ERASE_ON } from "../../../../src/base/setting-definitions.ts";
 import { nextEnd } from "../../../../src/topics/cleanup/compactor.ts";
 import { ORDER_TOTAL } from "../../../../src/topics/definitions/settings.ts";
 import { nextErasedEnd } from "../../../../src/topics/erasure/aborted-eraser.ts";
@@ -10,7 +10,7 @@ import {
   OUTCOME_RENEWED,
 } from "../../../../src/topics/groups/commands.ts";
 import type { PartitionCommand, ProposedCommand } from "../../../../src/topics/state/commands.ts";
-import { erasesKeys } from "../../../../src/topics/state/erasure-point.ts";
+import { type ErasureStep, erasesKeys } from "../../../../src/topics/state/erasure-point.ts";
 import type { TransactionCommand } from "../../../../src/topics/transactions/commands.ts";
 import { append, appendDelayed, openProducer } from "./appends.ts";
 import { drawGroupSettings, drawTopicChanges } from "./settings.ts";
@@ -56,6 +56,17 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
   "index-keys": [0.3, ({ leader }) => leader.handle.indexKeys()],
   "erase-keys": [4, (turn) => eraseKeys(turn, ERASE_ON)],
   "erase-marked-keys": [4, (turn) => eraseKeys(turn, ERASE_AUTO)],
+  "erase-keys-except": [2, eraseKeysExcept],
+  "settings-promising": [
+    0.5,
+    ({ draw, leader }) =>
+      leader.handle.update({ eraseDeletedKeys: draw.integer(ERASE_OFF, ERASE_AUTO) }, []),
+  ],
+  "end-promise": [
+    0.5,
+    ({ leader, state: { keyErasure } }) =>
+      keyErasure.promised && leader.handle.endPromise(keyErasure.promised),
+  ],
   archived: [
     1,
     (turn) => turn.propose({ kind: "archived", generation: 1, endOffset: turn.offset() }),
@@ -273,12 +284,22 @@ export async function compact({ leader: { machine, handle }, state }: Turn): Pro
 export function eraseKeys(
   turn: Turn,
   mode = turn.state.settings.eraseDeletedKeys,
+  exceptions: Partial<ErasureStep> = {},
 ): Promise<void> | undefined {
   const { draw, leader, state } = turn;
-  // The setting exists only at the feature level of the command.
-  if (state.settings.eraseDeletedKeys !== mode || !erasesKeys(state)) return undefined;
+  if (state.settings.eraseDeletedKeys !== mode || !mode || !erasesKeys(state)) return undefined;
   if (leader.machine.copies.holdsPlans || state.isRestoring) return undefined;
-  return leader.handle.eraseKeys(draw.chance(0.7) ? state.stableOffset : turn.offset());
+  const endOffset = draw.chance(0.7) ? state.stableOffset : turn.offset();
+  const isAll = mode === ERASE_ON;
+  return leader.handle.eraseKeys({ endOffset, isAll, postponed: [], released: [], ...exceptions });
+}
+
+/** Postpones whatever is at some offsets, and releases others. */
+function eraseKeysExcept(turn: Turn): Promise<void> | undefined {
+  const { draw, state } = turn;
+  const released = draw.some(state.keyErasure.postponed ?? [], 0.5);
+  const postponed = [turn.offset(), turn.offset(), turn.offset()];
+  return eraseKeys(turn, state.settings.eraseDeletedKeys, { postponed, released });
 }
 
 /** As the leader plans it, but without waiting for thousands of aborted ranges. */

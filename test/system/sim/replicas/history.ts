@@ -75,9 +75,11 @@ export class History {
     { offset, key }: Pick<KnownRecord, "offset" | "key">,
     before: number,
     markedFrom = before,
+    postponed: readonly number[] = [],
   ): boolean {
     const deletes = (later: KnownRecord) =>
       later.isTombstone &&
+      !postponed.includes(later.offset) &&
       (later.isMarked || later.offset < markedFrom) &&
       later.fate === "committed" &&
       later.offset > offset &&
@@ -86,8 +88,8 @@ export class History {
   }
 
   /** Whether an erasure of deleted keys removes the record, or the delayed record whose copy it is. */
-  isErased(record: KnownRecord, { endOffset, markedFrom } = this.#keyErasure): boolean {
-    return this.isDeleted(originalOf(record), endOffset, markedFrom);
+  isErased(record: KnownRecord, point = this.#keyErasure): boolean {
+    return this.isDeleted(originalOf(record), point.endOffset, point.markedFrom, point.postponed);
   }
 
   /** Whether a compaction or an erasure that has been decided removes the record. */

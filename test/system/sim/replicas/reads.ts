@@ -76,9 +76,14 @@ export class Reads {
     ];
     // The history of a key begins with its last tombstone. The replica may apply another one, or other settings, meanwhile.
     const { eraseDeletedKeys: mode = ERASE_OFF } = settings;
+    // An earlier setting still counts for the tombstones that it has acknowledged.
+    const { endOffset, markedFrom = endOffset, promised } = keyErasure;
+    const promisedEnd = Math.max(endOffset, promised?.endOffset ?? 0);
+    const unmarkedEnd = Math.max(markedFrom, promised?.unmarkedEnd ?? 0);
     const isSettled = () => machine.state.settings === settings;
     const isHidden = (record: KnownRecord, before: number) =>
-      mode !== ERASE_OFF && history.isDeleted(record, before, mode === ERASE_ON ? before : 0);
+      history.isDeleted(record, Math.min(before, promisedEnd), unmarkedEnd) ||
+      (mode !== ERASE_OFF && history.isDeleted(record, before, mode === ERASE_ON ? before : 0));
     const inHistory = (has: Shows): [shows: Shows, allows: Shows] => [
       (record) => {
         const end = machine.state.nextOffset;

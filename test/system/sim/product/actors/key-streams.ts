@@ -15,6 +15,16 @@ import { RECORD_TOPICS, STANDING_TOPICS } from "../topics.ts";
 /** An erasure is due after half of the lag, and needs the archive. So only with this lag is the archive never late. */
 const LAG_MS = 2 * ARCHIVE_INTERVAL_MS + 2_000;
 
+/** Whether a group that holds retention may have an unfinished job of the tombstone's key. */
+function mayBeHeld(topic: TopicHistory, tombstone: number): boolean {
+  const { groups, holders = [], logEndOffset } = topic.now;
+  const from = Math.min(...[...holders].map((name) => groups.get(name) ?? 0));
+  const { key } = topic.entries.get(tombstone) ?? {};
+  return topic
+    .deliveredBetween(from, logEndOffset)
+    .some((one) => one.key === key && (one.originalOffset ?? one.offset) < tombstone);
+}
+
 /** Reads and tails by prefix, lists keys and erases deleted ones, while the settings for all that change. */
 export const KEY_STREAMS: Feature = {
   counts: [
@@ -152,7 +162,10 @@ export const KEY_STREAMS: Feature = {
           await world.insist(`delete a key of ${topic}`, () => writeAndDelete(topic));
           const [{ erasedTo }, due] = [topic.now, dueErasure(topic.now)];
           if (!(world.chance(0.5) && (await eraseAtOnce(topic)))) await world.sleep(LAG_MS);
-          await checkFiles(world, topic, due);
+          const { postponed } = topic.now;
+          for (const offset of postponed.filter((one) => !mayBeHeld(topic, one)))
+            world.report(`The tombstone at offset ${offset} of ${topic} waits for no job`);
+          await checkFiles(world, topic, { ...due, postponed });
           if (topic.partition !== undefined && topic.now.erasedTo > erasedTo)
             world.count("keys: partition erased");
         };

@@ -12,5 +12,6 @@ export function erasureOf({
     erasesAll: eraseDeletedKeys === ERASE_ON,
     erasedTo: keyErasure.endOffset,
     unmarkedTo: unmarkedEndOf(keyErasure),
+    postponed: keyErasure.postponed ?? [],
   };
 }

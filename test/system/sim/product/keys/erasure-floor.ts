@@ -1,5 +1,5 @@
 import type { ActorContext } from "../actor-context.ts";
-import { describe, type Entry, type Erased, isErasing, type TopicHistory } from "../history.ts";
+import { describe, type Entry, isErasing, type TopicHistory } from "../history.ts";
 import { erasureOf } from "./applied-erasure.ts";
 
 type Applied = ReturnType<typeof erasureOf>;
@@ -68,9 +68,10 @@ export class ErasureFloor {
 
   /** Describes a record of the result that had been erased before the read. */
   findReturned(read: readonly Entry[]): string | undefined {
-    const least = (name: keyof Erased) =>
+    const least = (name: "erasedTo" | "unmarkedTo") =>
       this.#isKnown ? Math.min(...this.#applied.map((one) => one[name])) : 0;
-    const erased = { erasedTo: least("erasedTo"), unmarkedTo: least("unmarkedTo") };
+    const postponed = this.#applied.flatMap((one) => one.postponed);
+    const erased = { erasedTo: least("erasedTo"), unmarkedTo: least("unmarkedTo"), postponed };
     const returned = read.find((one) => this.#topic.mustBeErased(one, erased));
     return returned && `returns the erased ${describe(returned)}`;
   }

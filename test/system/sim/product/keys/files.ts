@@ -20,10 +20,10 @@ export const FILTER_CHECKED = "keys: erased record hidden although a replica's f
 const LIMITS = { recordsMax: 10_000, bytesMax: 2 ** 24 };
 
 /** The records, and the copies of delayed ones, that an erasure removes. A trimmed tombstone erases nothing. */
-function erasedOf(topic: TopicHistory, { erasedTo, unmarkedTo }: Erased): Entry[] {
+function erasedOf(topic: TopicHistory, { erasedTo, unmarkedTo, postponed }: Erased): Entry[] {
   const tombstones = topic
     .between(Math.max(topic.now.firstOffset, topic.plainlyCompactedTo), erasedTo)
-    .filter((one) => isErasing(one, unmarkedTo));
+    .filter((one) => isErasing(one, unmarkedTo) && !postponed.includes(one.offset));
   const lastOffsets = new Map(tombstones.map(({ key, offset }) => [key, offset]));
   return [...topic.entries.all, ...topic.copies.all].filter(
     ({ key, offset, originalOffset = offset }) => originalOffset < (lastOffsets.get(key) ?? 0),
