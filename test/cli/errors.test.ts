@@ -16,7 +16,7 @@ import { SERVER_IS_OLDER } from "../../src/client-core/servers.ts";
 import { ErrorInfoSchema } from "../../src/gen/google/rpc/error_details_pb.ts";
 
 function fromServer(reason: string, domain = "proglog"): ConnectError {
-  const info = { reason, domain, metadata: { key: "value" } };
+  const info = { reason, domain, metadata: { serverId: "a" } };
   const code = Code.FailedPrecondition;
   return new ConnectError("said", code, undefined, [{ desc: ErrorInfoSchema, value: info }]);
 }

@@ -20,7 +20,7 @@ test("applications judge every error as the command line does", () => {
   assert.deepEqual(unknown, []);
   for (const reason of Object.keys(REASONS) as Reason[]) {
     for (const outcome of [undefined, "none", "unknown"]) {
-      const metadata = { topic: "zürich", ...(outcome && { outcome }) };
+      const metadata = { topic: "zürich", serverId: "a", ...(outcome && { outcome }) };
       const sent = ERRORS.encode(new ProglogError(reason, "Cannot do it", { metadata }));
       const told = decodeError(JSON.parse(JSON.stringify(errorToJson(sent, undefined))));
       const { isRetryable, mayBeDone, message } = failureOf(sent);

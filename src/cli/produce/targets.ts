@@ -256,7 +256,6 @@ async function inspect(
 ): Promise<GetTopicResponse | undefined> {
   const request = {
     topic: partition === undefined ? topic : partitionName(topic, partition),
-    includePartitions: true,
     consistency: ReadConsistency.COMMITTED,
   };
   const options = { ...callOptions, timeoutMs: PARTITIONS_MS };

@@ -82,9 +82,6 @@ export function backupService(): Readonly<Record<string, Method>> {
       state: captured.state,
       ...(captured.sizes && { sizes: captured.sizes }),
       ...(captured.transactions && { transactions: fromTransactions(captured.transactions) }),
-      // The CLI of the previous release reads these and the other constant fields.
-      partLists: true,
-      stateObjects: true,
       guarded: captured.isGuarded,
       createTimeUnixUs: BigInt(captured.createTimeUs ?? 0),
       partitionCount: captured.partitionCount ?? 0,
@@ -153,7 +150,7 @@ export function backupService(): Readonly<Record<string, Method>> {
         source,
         topicsMade: Number(topicsMade),
       }),
-      (topicId) => ({ topicId: BigInt(topicId), statePieces: true, compressedBlocks: true }),
+      (topicId) => ({ topicId: BigInt(topicId) }),
     ),
 
     restoreBlock: {
@@ -200,6 +197,7 @@ export function backupService(): Readonly<Record<string, Method>> {
         isEqual,
         recordCount,
         firstOffset: BigInt(startOffset),
+        // The CLI of 0.22.0 refuses to restore without these.
         exactEnd: true,
         wideBlocks: true,
       }),

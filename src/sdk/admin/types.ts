@@ -103,7 +103,7 @@ export interface LogStatus {
   readonly nextOffset: number;
   readonly diskBytes: number;
   readonly lastAppendTime: Date | undefined;
-  /** Set only below feature level 25, while the topic remembers IDs for less than `deduplicationWindow`, in milliseconds. */
+  /** Set only while a topic from before 0.22.0 remembers IDs for less than `deduplicationWindow`, in milliseconds. */
   readonly shortenedDeduplicationWindow: number | undefined;
   /** Present once a tombstone erases a key of the topic, or if `eraseDeletedKeys` is true. */
   readonly keyErasure?: KeyErasure;
