@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/topic_service.proto.
  */
 export const file_proglog_v1_topic_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch5wcm9nbG9nL3YxL3RvcGljX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEizQEKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIVCg1rYWZrYV9jb25maWdzGAYgAygJIuEICg1Ub3BpY1NldHRpbmdzEh0KEG1heF9yZWNvcmRfYnl0ZXMYASABKA1IAIgBARIeChFtYXhfc2VnbWVudF9ieXRlcxgCIAEoDUgBiAEBEiAKE21heF9zZWdtZW50X3JlY29yZHMYAyABKA1IAogBARIwCg1yZXRlbnRpb25fYWdlGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhwKD3JldGVudGlvbl9ieXRlcxgFIAEoBEgDiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgGIAEoDUgEiAEBEiQKF2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzGA0gASgNSAWIAQESFwoKY29tcGFjdGlvbhgIIAEoCEgGiAEBEjUKEmNvbXBhY3Rpb25fbWluX2xhZxgOIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJjb21wYWN0aW9uX21heF9sYWcYDyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNQoSZGVsZXRpb25fcmV0ZW50aW9uGBAgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjcKFGRlZHVwbGljYXRpb25fd2luZG93GBEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDHN0YW1wX3dyaXRlchgSIAEoCEgHiAEBEiwKCW1heF9kZWxheRgTIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIXCgpwYXJ0aXRpb25zGBQgASgNSAiIAQESMwoMcGFydGl0aW9uaW5nGBUgASgOMhgucHJvZ2xvZy52MS5QYXJ0aXRpb25pbmdICYgBARIYCgtjb21wcmVzc2lvbhgWIAEoCEgKiAEBEhkKDHRyYW5zYWN0aW9ucxgXIAEoCEgLiAEBEjAKCWtleV9pbmRleBgYIAEoDjIYLnByb2dsb2cudjEuS2V5SW5kZXhNb2RlSAyIAQESHQoQcHJlZml4X2RlbGltaXRlchgZIAEoCUgNiAEBEh8KEmVyYXNlX2RlbGV0ZWRfa2V5cxgaIAEoCEgOiAEBQhMKEV9tYXhfcmVjb3JkX2J5dGVzQhQKEl9tYXhfc2VnbWVudF9ieXRlc0IWChRfbWF4X3NlZ21lbnRfcmVjb3Jkc0ISChBfcmV0ZW50aW9uX2J5dGVzQhUKE19yZXBsaWNhdGlvbl9mYWN0b3JCGgoYX2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzQg0KC19jb21wYWN0aW9uQg8KDV9zdGFtcF93cml0ZXJCDQoLX3BhcnRpdGlvbnNCDwoNX3BhcnRpdGlvbmluZ0IOCgxfY29tcHJlc3Npb25CDwoNX3RyYW5zYWN0aW9uc0IMCgpfa2V5X2luZGV4QhMKEV9wcmVmaXhfZGVsaW1pdGVyQhUKE19lcmFzZV9kZWxldGVkX2tleXMidQoPUGFydGl0aW9uU3RhdHVzEhEKCXBhcnRpdGlvbhgBIAEoDRInCgZzdGF0dXMYAiABKAsyFy5wcm9nbG9nLnYxLlRvcGljU3RhdHVzEg0KBWVycm9yGAMgASgJEhcKD3NldHRpbmdzX2RpZmZlchgEIAEoCCLqAwoLVG9waWNTdGF0dXMSFAoMZmlyc3Rfb2Zmc2V0GAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEEhIKCmRpc2tfYnl0ZXMYAyABKAQSJQoYbGFzdF9hcHBlbmRfdGltZV91bml4X3VzGAQgASgDSACIAQESJgoGbGVhZGVyGAUgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50EjAKCmNvbXBhY3Rpb24YBiABKAsyHC5wcm9nbG9nLnYxLkNvbXBhY3Rpb25TdGF0dXMSNgoNZGVkdXBsaWNhdGlvbhgHIAEoCzIfLnByb2dsb2cudjEuRGVkdXBsaWNhdGlvblN0YXR1cxIZChFoYXNfYXJjaGl2ZWRfbmFtZRgIIAEoCBI9ChRhcmNoaXZlX3ZlcmlmaWNhdGlvbhgJIAEoCzIfLnByb2dsb2cudjEuQXJjaGl2ZVZlcmlmaWNhdGlvbhI5ChFvcGVuX3RyYW5zYWN0aW9ucxgLIAEoCzIeLnByb2dsb2cudjEuVHJhbnNhY3Rpb25TdW1tYXJ5EjEKC2tleV9lcmFzdXJlGAwgASgLMhwucHJvZ2xvZy52MS5LZXlFcmFzdXJlU3RhdHVzQhsKGV9sYXN0X2FwcGVuZF90aW1lX3VuaXhfdXMi4QEKEEtleUVyYXN1cmVTdGF0dXMSFQoNZXJhc2VkX29mZnNldBgBIAEoBBIfChJ3YWl0aW5nX3RvbWJzdG9uZXMYAiABKA1IAIgBARIvCgt3YWl0aW5nX2ZvchgDIAEoDjIaLnByb2dsb2cudjEuS2V5RXJhc3VyZVdhaXQSHQoQZHVlX3RpbWVfdW5peF91cxgEIAEoA0gBiAEBEhkKEXJld3JpdGluZ19zZXJ2ZXJzGAUgAygJQhUKE193YWl0aW5nX3RvbWJzdG9uZXNCEwoRX2R1ZV90aW1lX3VuaXhfdXMibQoSVHJhbnNhY3Rpb25TdW1tYXJ5Eg0KBWNvdW50GAEgASgNEi0KCm9sZGVzdF9hZ2UYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SGQoRaGVsZF9iYWNrX3JlY29yZHMYAyABKAQiwQEKE0FyY2hpdmVWZXJpZmljYXRpb24SDQoFa25vd24YASABKAgSIAoTdmVyaWZ5X3RpbWVfdW5peF91cxgCIAEoA0gAiAEBEhcKD2RhbWFnZWRfb2JqZWN0cxgDIAEoDRIWCg5hZmZlY3RzX2xhdGVzdBgEIAEoCBIwCg5kYW1hZ2VkX3JhbmdlcxgFIAMoCzIYLnByb2dsb2cudjEuRGFtYWdlZFJhbmdlQhYKFF92ZXJpZnlfdGltZV91bml4X3VzIjgKDERhbWFnZWRSYW5nZRIUCgxmaXJzdF9vZmZzZXQYASABKAQSEgoKZW5kX29mZnNldBgCIAEoBCJ9ChNEZWR1cGxpY2F0aW9uU3RhdHVzEgsKA2lkcxgBIAEoBBIPCgdtYXhfaWRzGAIgASgEEhMKC2V2aWN0ZWRfaWRzGAMgASgEEjMKEHNob3J0ZW5lZF93aW5kb3cYBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24ihQEKEENvbXBhY3Rpb25TdGF0dXMSFAoMY2xlYW5fb2Zmc2V0GAEgASgEEhUKDXBlbmRpbmdfYnl0ZXMYAiABKAQSFwoPcmVtb3ZlZF9yZWNvcmRzGAMgASgEEhMKC2ZyZWVkX2J5dGVzGAQgASgEEhYKDmRlbGV0aW9uX21hcmtzGAUgASgEImcKEkNyZWF0ZVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIrCghzZXR0aW5ncxgCIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIVCg1rYWZrYV9jb25maWdzGAMgAygJIjcKE0NyZWF0ZVRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljInIKD0dldFRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIwCgtjb25zaXN0ZW5jeRgCIAEoDjIbLnByb2dsb2cudjEuUmVhZENvbnNpc3RlbmN5Eh4KEmluY2x1ZGVfcGFydGl0aW9ucxgDIAEoCEICGAEijgEKEEdldFRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljEicKBnN0YXR1cxgCIAEoCzIXLnByb2dsb2cudjEuVG9waWNTdGF0dXMSLwoKcGFydGl0aW9ucxgDIAMoCzIbLnByb2dsb2cudjEuUGFydGl0aW9uU3RhdHVzIk8KEUxpc3RUb3BpY3NSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEhMKC25hbWVfcHJlZml4GAMgASgJIlAKEkxpc3RUb3BpY3NSZXNwb25zZRIhCgZ0b3BpY3MYASADKAsyES5wcm9nbG9nLnYxLlRvcGljEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSKYAQoSVXBkYXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEisKCHNldHRpbmdzGAIgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEi8KC3VwZGF0ZV9tYXNrGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLkZpZWxkTWFzaxIVCg1rYWZrYV9jb25maWdzGAQgAygJIjcKE1VwZGF0ZVRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljIoABChRBZGRQYXJ0aXRpb25zUmVxdWVzdBINCgV0b3BpYxgBIAEoCRISCgpwYXJ0aXRpb25zGAIgASgNEi4KDHBhcnRpdGlvbmluZxgDIAEoDjIYLnByb2dsb2cudjEuUGFydGl0aW9uaW5nEhUKDXZhbGlkYXRlX29ubHkYBCABKAgiNAoVQWRkUGFydGl0aW9uc1Jlc3BvbnNlEhsKE3ByZXZpb3VzX3BhcnRpdGlvbnMYASABKA0iNQoSRGVsZXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEIjQKE0RlbGV0ZVRvcGljUmVzcG9uc2USHQoVdW5hcmNoaXZlZF9wYXJ0aXRpb25zGAEgAygJIogBChBUcmltVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhUKDWJlZm9yZV9vZmZzZXQYAiABKAQSEAoIdG9waWNfaWQYAyABKAQSIgoVcHJldmlld19iZWZvcmVfb2Zmc2V0GAQgASgESACIAQFCGAoWX3ByZXZpZXdfYmVmb3JlX29mZnNldCJVChFUcmltVG9waWNSZXNwb25zZRIUCgxmaXJzdF9vZmZzZXQYASABKAQSGQoMZHJvcHBlZF9qb2JzGAIgASgESACIAQFCDwoNX2Ryb3BwZWRfam9icyI6ChdFcmFzZURlbGV0ZWRLZXlzUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBCIaChhFcmFzZURlbGV0ZWRLZXlzUmVzcG9uc2UilAEKEUZpbmRPZmZzZXRSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhYKDGxhc3RfcmVjb3JkcxgDIAEoBEgAEh0KE2FwcGVuZF90aW1lX3VuaXhfdXMYBCABKANIABIwCgtjb25zaXN0ZW5jeRgFIAEoDjIbLnByb2dsb2cudjEuUmVhZENvbnNpc3RlbmN5QgcKBXN0YXJ0IooBChJGaW5kT2Zmc2V0UmVzcG9uc2USDgoGb2Zmc2V0GAEgASgEEhQKDGZpcnN0X29mZnNldBgCIAEoBBITCgtuZXh0X29mZnNldBgDIAEoBBIQCgh0b3BpY19pZBgEIAEoBBIUCgxjbGVhbl9vZmZzZXQYBSABKAQSEQoJaGVsZF9iYWNrGAYgASgIIjQKEEdldFNjaGVtYVJlcXVlc3QSDQoFdG9waWMYASABKAkSEQoJc2NoZW1hX2lkGAIgASgFIj4KEUdldFNjaGVtYVJlc3BvbnNlEikKBnNjaGVtYRgBIAEoCzIZLnByb2dsb2cudjEuUmVnaXN0cnlFbnRyeSI/Cg1SZWdpc3RyeUVudHJ5EgwKBHR5cGUYASABKAkSDAoEdGV4dBgCIAEoCRISCgpyZWZlcmVuY2VzGAMgAygJKnYKDEtleUluZGV4TW9kZRIeChpLRVlfSU5ERVhfTU9ERV9VTlNQRUNJRklFRBAAEhcKE0tFWV9JTkRFWF9NT0RFX0FVVE8QARIVChFLRVlfSU5ERVhfTU9ERV9PThACEhYKEktFWV9JTkRFWF9NT0RFX09GRhADKlsKDFBhcnRpdGlvbmluZxIcChhQQVJUSVRJT05JTkdfVU5TUEVDSUZJRUQQABIUChBQQVJUSVRJT05JTkdfS0VZEAESFwoTUEFSVElUSU9OSU5HX0NMSUVOVBACKssBCg5LZXlFcmFzdXJlV2FpdBIgChxLRVlfRVJBU1VSRV9XQUlUX1VOU1BFQ0lGSUVEEAASHAoYS0VZX0VSQVNVUkVfV0FJVF9OT1RISU5HEAESGgoWS0VZX0VSQVNVUkVfV0FJVF9JTkRFWBACEh0KGUtFWV9FUkFTVVJFX1dBSVRfRFVFX1RJTUUQAxIgChxLRVlfRVJBU1VSRV9XQUlUX1RSQU5TQUNUSU9OEAQSHAoYS0VZX0VSQVNVUkVfV0FJVF9BUkNISVZFEAUyywYKDFRvcGljU2VydmljZRJOCgtDcmVhdGVUb3BpYxIeLnByb2dsb2cudjEuQ3JlYXRlVG9waWNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5DcmVhdGVUb3BpY1Jlc3BvbnNlEkoKCEdldFRvcGljEhsucHJvZ2xvZy52MS5HZXRUb3BpY1JlcXVlc3QaHC5wcm9nbG9nLnYxLkdldFRvcGljUmVzcG9uc2UiA5ACARJQCgpMaXN0VG9waWNzEh0ucHJvZ2xvZy52MS5MaXN0VG9waWNzUmVxdWVzdBoeLnByb2dsb2cudjEuTGlzdFRvcGljc1Jlc3BvbnNlIgOQAgESTgoLVXBkYXRlVG9waWMSHi5wcm9nbG9nLnYxLlVwZGF0ZVRvcGljUmVxdWVzdBofLnByb2dsb2cudjEuVXBkYXRlVG9waWNSZXNwb25zZRJZCg1BZGRQYXJ0aXRpb25zEiAucHJvZ2xvZy52MS5BZGRQYXJ0aXRpb25zUmVxdWVzdBohLnByb2dsb2cudjEuQWRkUGFydGl0aW9uc1Jlc3BvbnNlIgOQAgISTgoLRGVsZXRlVG9waWMSHi5wcm9nbG9nLnYxLkRlbGV0ZVRvcGljUmVxdWVzdBofLnByb2dsb2cudjEuRGVsZXRlVG9waWNSZXNwb25zZRJNCglUcmltVG9waWMSHC5wcm9nbG9nLnYxLlRyaW1Ub3BpY1JlcXVlc3QaHS5wcm9nbG9nLnYxLlRyaW1Ub3BpY1Jlc3BvbnNlIgOQAgISYgoQRXJhc2VEZWxldGVkS2V5cxIjLnByb2dsb2cudjEuRXJhc2VEZWxldGVkS2V5c1JlcXVlc3QaJC5wcm9nbG9nLnYxLkVyYXNlRGVsZXRlZEtleXNSZXNwb25zZSIDkAICElAKCkZpbmRPZmZzZXQSHS5wcm9nbG9nLnYxLkZpbmRPZmZzZXRSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5GaW5kT2Zmc2V0UmVzcG9uc2UiA5ACARJNCglHZXRTY2hlbWESHC5wcm9nbG9nLnYxLkdldFNjaGVtYVJlcXVlc3QaHS5wcm9nbG9nLnYxLkdldFNjaGVtYVJlc3BvbnNlIgOQAgFCAlABYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
+  fileDesc("Ch5wcm9nbG9nL3YxL3RvcGljX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEizQEKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIVCg1rYWZrYV9jb25maWdzGAYgAygJIuEICg1Ub3BpY1NldHRpbmdzEh0KEG1heF9yZWNvcmRfYnl0ZXMYASABKA1IAIgBARIeChFtYXhfc2VnbWVudF9ieXRlcxgCIAEoDUgBiAEBEiAKE21heF9zZWdtZW50X3JlY29yZHMYAyABKA1IAogBARIwCg1yZXRlbnRpb25fYWdlGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhwKD3JldGVudGlvbl9ieXRlcxgFIAEoBEgDiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgGIAEoDUgEiAEBEiQKF2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzGA0gASgNSAWIAQESFwoKY29tcGFjdGlvbhgIIAEoCEgGiAEBEjUKEmNvbXBhY3Rpb25fbWluX2xhZxgOIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJjb21wYWN0aW9uX21heF9sYWcYDyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNQoSZGVsZXRpb25fcmV0ZW50aW9uGBAgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjcKFGRlZHVwbGljYXRpb25fd2luZG93GBEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDHN0YW1wX3dyaXRlchgSIAEoCEgHiAEBEiwKCW1heF9kZWxheRgTIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIXCgpwYXJ0aXRpb25zGBQgASgNSAiIAQESMwoMcGFydGl0aW9uaW5nGBUgASgOMhgucHJvZ2xvZy52MS5QYXJ0aXRpb25pbmdICYgBARIYCgtjb21wcmVzc2lvbhgWIAEoCEgKiAEBEhkKDHRyYW5zYWN0aW9ucxgXIAEoCEgLiAEBEjAKCWtleV9pbmRleBgYIAEoDjIYLnByb2dsb2cudjEuS2V5SW5kZXhNb2RlSAyIAQESHQoQcHJlZml4X2RlbGltaXRlchgZIAEoCUgNiAEBEh8KEmVyYXNlX2RlbGV0ZWRfa2V5cxgaIAEoCEgOiAEBQhMKEV9tYXhfcmVjb3JkX2J5dGVzQhQKEl9tYXhfc2VnbWVudF9ieXRlc0IWChRfbWF4X3NlZ21lbnRfcmVjb3Jkc0ISChBfcmV0ZW50aW9uX2J5dGVzQhUKE19yZXBsaWNhdGlvbl9mYWN0b3JCGgoYX2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzQg0KC19jb21wYWN0aW9uQg8KDV9zdGFtcF93cml0ZXJCDQoLX3BhcnRpdGlvbnNCDwoNX3BhcnRpdGlvbmluZ0IOCgxfY29tcHJlc3Npb25CDwoNX3RyYW5zYWN0aW9uc0IMCgpfa2V5X2luZGV4QhMKEV9wcmVmaXhfZGVsaW1pdGVyQhUKE19lcmFzZV9kZWxldGVkX2tleXMidQoPUGFydGl0aW9uU3RhdHVzEhEKCXBhcnRpdGlvbhgBIAEoDRInCgZzdGF0dXMYAiABKAsyFy5wcm9nbG9nLnYxLlRvcGljU3RhdHVzEg0KBWVycm9yGAMgASgJEhcKD3NldHRpbmdzX2RpZmZlchgEIAEoCCLqAwoLVG9waWNTdGF0dXMSFAoMZmlyc3Rfb2Zmc2V0GAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEEhIKCmRpc2tfYnl0ZXMYAyABKAQSJQoYbGFzdF9hcHBlbmRfdGltZV91bml4X3VzGAQgASgDSACIAQESJgoGbGVhZGVyGAUgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50EjAKCmNvbXBhY3Rpb24YBiABKAsyHC5wcm9nbG9nLnYxLkNvbXBhY3Rpb25TdGF0dXMSNgoNZGVkdXBsaWNhdGlvbhgHIAEoCzIfLnByb2dsb2cudjEuRGVkdXBsaWNhdGlvblN0YXR1cxIZChFoYXNfYXJjaGl2ZWRfbmFtZRgIIAEoCBI9ChRhcmNoaXZlX3ZlcmlmaWNhdGlvbhgJIAEoCzIfLnByb2dsb2cudjEuQXJjaGl2ZVZlcmlmaWNhdGlvbhI5ChFvcGVuX3RyYW5zYWN0aW9ucxgLIAEoCzIeLnByb2dsb2cudjEuVHJhbnNhY3Rpb25TdW1tYXJ5EjEKC2tleV9lcmFzdXJlGAwgASgLMhwucHJvZ2xvZy52MS5LZXlFcmFzdXJlU3RhdHVzQhsKGV9sYXN0X2FwcGVuZF90aW1lX3VuaXhfdXMilQIKEEtleUVyYXN1cmVTdGF0dXMSFQoNZXJhc2VkX29mZnNldBgBIAEoBBIfChJ3YWl0aW5nX3RvbWJzdG9uZXMYAiABKA1IAIgBARIvCgt3YWl0aW5nX2ZvchgDIAEoDjIaLnByb2dsb2cudjEuS2V5RXJhc3VyZVdhaXQSHQoQZHVlX3RpbWVfdW5peF91cxgEIAEoA0gBiAEBEhkKEXJld3JpdGluZ19zZXJ2ZXJzGAUgAygJEjIKD3VuZmluaXNoZWRfam9icxgGIAMoCzIZLnByb2dsb2cudjEuVW5maW5pc2hlZEpvYkIVChNfd2FpdGluZ190b21ic3RvbmVzQhMKEV9kdWVfdGltZV91bml4X3VzIi4KDVVuZmluaXNoZWRKb2ISDQoFZ3JvdXAYASABKAkSDgoGam9iX2lkGAIgASgJIm0KElRyYW5zYWN0aW9uU3VtbWFyeRINCgVjb3VudBgBIAEoDRItCgpvbGRlc3RfYWdlGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKEWhlbGRfYmFja19yZWNvcmRzGAMgASgEIsEBChNBcmNoaXZlVmVyaWZpY2F0aW9uEg0KBWtub3duGAEgASgIEiAKE3ZlcmlmeV90aW1lX3VuaXhfdXMYAiABKANIAIgBARIXCg9kYW1hZ2VkX29iamVjdHMYAyABKA0SFgoOYWZmZWN0c19sYXRlc3QYBCABKAgSMAoOZGFtYWdlZF9yYW5nZXMYBSADKAsyGC5wcm9nbG9nLnYxLkRhbWFnZWRSYW5nZUIWChRfdmVyaWZ5X3RpbWVfdW5peF91cyI4CgxEYW1hZ2VkUmFuZ2USFAoMZmlyc3Rfb2Zmc2V0GAEgASgEEhIKCmVuZF9vZmZzZXQYAiABKAQifQoTRGVkdXBsaWNhdGlvblN0YXR1cxILCgNpZHMYASABKAQSDwoHbWF4X2lkcxgCIAEoBBITCgtldmljdGVkX2lkcxgDIAEoBBIzChBzaG9ydGVuZWRfd2luZG93GAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIoUBChBDb21wYWN0aW9uU3RhdHVzEhQKDGNsZWFuX29mZnNldBgBIAEoBBIVCg1wZW5kaW5nX2J5dGVzGAIgASgEEhcKD3JlbW92ZWRfcmVjb3JkcxgDIAEoBBITCgtmcmVlZF9ieXRlcxgEIAEoBBIWCg5kZWxldGlvbl9tYXJrcxgFIAEoBCJnChJDcmVhdGVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSKwoIc2V0dGluZ3MYAiABKAsyGS5wcm9nbG9nLnYxLlRvcGljU2V0dGluZ3MSFQoNa2Fma2FfY29uZmlncxgDIAMoCSI3ChNDcmVhdGVUb3BpY1Jlc3BvbnNlEiAKBXRvcGljGAEgASgLMhEucHJvZ2xvZy52MS5Ub3BpYyJyCg9HZXRUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSMAoLY29uc2lzdGVuY3kYAiABKA4yGy5wcm9nbG9nLnYxLlJlYWRDb25zaXN0ZW5jeRIeChJpbmNsdWRlX3BhcnRpdGlvbnMYAyABKAhCAhgBIo4BChBHZXRUb3BpY1Jlc3BvbnNlEiAKBXRvcGljGAEgASgLMhEucHJvZ2xvZy52MS5Ub3BpYxInCgZzdGF0dXMYAiABKAsyFy5wcm9nbG9nLnYxLlRvcGljU3RhdHVzEi8KCnBhcnRpdGlvbnMYAyADKAsyGy5wcm9nbG9nLnYxLlBhcnRpdGlvblN0YXR1cyJPChFMaXN0VG9waWNzUmVxdWVzdBIRCglwYWdlX3NpemUYASABKAUSEgoKcGFnZV90b2tlbhgCIAEoCRITCgtuYW1lX3ByZWZpeBgDIAEoCSJQChJMaXN0VG9waWNzUmVzcG9uc2USIQoGdG9waWNzGAEgAygLMhEucHJvZ2xvZy52MS5Ub3BpYxIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkimAEKElVwZGF0ZVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIrCghzZXR0aW5ncxgCIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIvCgt1cGRhdGVfbWFzaxgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5GaWVsZE1hc2sSFQoNa2Fma2FfY29uZmlncxgEIAMoCSI3ChNVcGRhdGVUb3BpY1Jlc3BvbnNlEiAKBXRvcGljGAEgASgLMhEucHJvZ2xvZy52MS5Ub3BpYyKAAQoUQWRkUGFydGl0aW9uc1JlcXVlc3QSDQoFdG9waWMYASABKAkSEgoKcGFydGl0aW9ucxgCIAEoDRIuCgxwYXJ0aXRpb25pbmcYAyABKA4yGC5wcm9nbG9nLnYxLlBhcnRpdGlvbmluZxIVCg12YWxpZGF0ZV9vbmx5GAQgASgIIjQKFUFkZFBhcnRpdGlvbnNSZXNwb25zZRIbChNwcmV2aW91c19wYXJ0aXRpb25zGAEgASgNIjUKEkRlbGV0ZVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBCI0ChNEZWxldGVUb3BpY1Jlc3BvbnNlEh0KFXVuYXJjaGl2ZWRfcGFydGl0aW9ucxgBIAMoCSKIAQoQVHJpbVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIVCg1iZWZvcmVfb2Zmc2V0GAIgASgEEhAKCHRvcGljX2lkGAMgASgEEiIKFXByZXZpZXdfYmVmb3JlX29mZnNldBgEIAEoBEgAiAEBQhgKFl9wcmV2aWV3X2JlZm9yZV9vZmZzZXQiVQoRVHJpbVRvcGljUmVzcG9uc2USFAoMZmlyc3Rfb2Zmc2V0GAEgASgEEhkKDGRyb3BwZWRfam9icxgCIAEoBEgAiAEBQg8KDV9kcm9wcGVkX2pvYnMiWwoXRXJhc2VEZWxldGVkS2V5c1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSCwoDa2V5GAMgASgMEhIKCmtleV9wcmVmaXgYBCABKAwiGgoYRXJhc2VEZWxldGVkS2V5c1Jlc3BvbnNlIpQBChFGaW5kT2Zmc2V0UmVxdWVzdBINCgV0b3BpYxgBIAEoCRIWCgxsYXN0X3JlY29yZHMYAyABKARIABIdChNhcHBlbmRfdGltZV91bml4X3VzGAQgASgDSAASMAoLY29uc2lzdGVuY3kYBSABKA4yGy5wcm9nbG9nLnYxLlJlYWRDb25zaXN0ZW5jeUIHCgVzdGFydCKKAQoSRmluZE9mZnNldFJlc3BvbnNlEg4KBm9mZnNldBgBIAEoBBIUCgxmaXJzdF9vZmZzZXQYAiABKAQSEwoLbmV4dF9vZmZzZXQYAyABKAQSEAoIdG9waWNfaWQYBCABKAQSFAoMY2xlYW5fb2Zmc2V0GAUgASgEEhEKCWhlbGRfYmFjaxgGIAEoCCI0ChBHZXRTY2hlbWFSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhEKCXNjaGVtYV9pZBgCIAEoBSI+ChFHZXRTY2hlbWFSZXNwb25zZRIpCgZzY2hlbWEYASABKAsyGS5wcm9nbG9nLnYxLlJlZ2lzdHJ5RW50cnkiPwoNUmVnaXN0cnlFbnRyeRIMCgR0eXBlGAEgASgJEgwKBHRleHQYAiABKAkSEgoKcmVmZXJlbmNlcxgDIAMoCSp2CgxLZXlJbmRleE1vZGUSHgoaS0VZX0lOREVYX01PREVfVU5TUEVDSUZJRUQQABIXChNLRVlfSU5ERVhfTU9ERV9BVVRPEAESFQoRS0VZX0lOREVYX01PREVfT04QAhIWChJLRVlfSU5ERVhfTU9ERV9PRkYQAypbCgxQYXJ0aXRpb25pbmcSHAoYUEFSVElUSU9OSU5HX1VOU1BFQ0lGSUVEEAASFAoQUEFSVElUSU9OSU5HX0tFWRABEhcKE1BBUlRJVElPTklOR19DTElFTlQQAirlAQoOS2V5RXJhc3VyZVdhaXQSIAocS0VZX0VSQVNVUkVfV0FJVF9VTlNQRUNJRklFRBAAEhwKGEtFWV9FUkFTVVJFX1dBSVRfTk9USElORxABEhoKFktFWV9FUkFTVVJFX1dBSVRfSU5ERVgQAhIdChlLRVlfRVJBU1VSRV9XQUlUX0RVRV9USU1FEAMSIAocS0VZX0VSQVNVUkVfV0FJVF9UUkFOU0FDVElPThAEEhwKGEtFWV9FUkFTVVJFX1dBSVRfQVJDSElWRRAFEhgKFEtFWV9FUkFTVVJFX1dBSVRfSk9CEAYyywYKDFRvcGljU2VydmljZRJOCgtDcmVhdGVUb3BpYxIeLnByb2dsb2cudjEuQ3JlYXRlVG9waWNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5DcmVhdGVUb3BpY1Jlc3BvbnNlEkoKCEdldFRvcGljEhsucHJvZ2xvZy52MS5HZXRUb3BpY1JlcXVlc3QaHC5wcm9nbG9nLnYxLkdldFRvcGljUmVzcG9uc2UiA5ACARJQCgpMaXN0VG9waWNzEh0ucHJvZ2xvZy52MS5MaXN0VG9waWNzUmVxdWVzdBoeLnByb2dsb2cudjEuTGlzdFRvcGljc1Jlc3BvbnNlIgOQAgESTgoLVXBkYXRlVG9waWMSHi5wcm9nbG9nLnYxLlVwZGF0ZVRvcGljUmVxdWVzdBofLnByb2dsb2cudjEuVXBkYXRlVG9waWNSZXNwb25zZRJZCg1BZGRQYXJ0aXRpb25zEiAucHJvZ2xvZy52MS5BZGRQYXJ0aXRpb25zUmVxdWVzdBohLnByb2dsb2cudjEuQWRkUGFydGl0aW9uc1Jlc3BvbnNlIgOQAgISTgoLRGVsZXRlVG9waWMSHi5wcm9nbG9nLnYxLkRlbGV0ZVRvcGljUmVxdWVzdBofLnByb2dsb2cudjEuRGVsZXRlVG9waWNSZXNwb25zZRJNCglUcmltVG9waWMSHC5wcm9nbG9nLnYxLlRyaW1Ub3BpY1JlcXVlc3QaHS5wcm9nbG9nLnYxLlRyaW1Ub3BpY1Jlc3BvbnNlIgOQAgISYgoQRXJhc2VEZWxldGVkS2V5cxIjLnByb2dsb2cudjEuRXJhc2VEZWxldGVkS2V5c1JlcXVlc3QaJC5wcm9nbG9nLnYxLkVyYXNlRGVsZXRlZEtleXNSZXNwb25zZSIDkAICElAKCkZpbmRPZmZzZXQSHS5wcm9nbG9nLnYxLkZpbmRPZmZzZXRSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5GaW5kT2Zmc2V0UmVzcG9uc2UiA5ACARJNCglHZXRTY2hlbWESHC5wcm9nbG9nLnYxLkdldFNjaGVtYVJlcXVlc3QaHS5wcm9nbG9nLnYxLkdldFNjaGVtYVJlc3BvbnNlIgOQAgFCAlABYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
 
 /**
  * Topic describes a topic as recorded in the cluster metadata.
@@ -424,14 +424,15 @@ export const TopicStatusSchema: GenMessage<TopicStatus> = /*@__PURE__*/
  */
 export type KeyErasureStatus = Message<"proglog.v1.KeyErasureStatus"> & {
   /**
-   * Tombstones below this offset have taken effect: no reader gets the records that they erase.
+   * Tombstones below this offset have taken effect, unless they were postponed for a job: no
+   * reader gets the records that they erase.
    *
    * @generated from field: uint64 erased_offset = 1;
    */
   erasedOffset: bigint;
 
   /**
-   * Number of later tombstones, of which at most 10,000 are counted. Not set while they are
+   * Number of the other tombstones, of which at most 10,000 are counted. Not set while they are
    * being indexed.
    *
    * @generated from field: optional uint32 waiting_tombstones = 2;
@@ -458,6 +459,13 @@ export type KeyErasureStatus = Message<"proglog.v1.KeyErasureStatus"> & {
    * @generated from field: repeated string rewriting_servers = 5;
    */
   rewritingServers: string[];
+
+  /**
+   * Up to ten of the jobs for which tombstones wait.
+   *
+   * @generated from field: repeated proglog.v1.UnfinishedJob unfinished_jobs = 6;
+   */
+  unfinishedJobs: UnfinishedJob[];
 };
 
 /**
@@ -466,6 +474,34 @@ export type KeyErasureStatus = Message<"proglog.v1.KeyErasureStatus"> & {
  */
 export const KeyErasureStatusSchema: GenMessage<KeyErasureStatus> = /*@__PURE__*/
   messageDesc(file_proglog_v1_topic_service, 4);
+
+/**
+ * UnfinishedJob is a job that must run or be canceled before its key can be erased.
+ *
+ * @generated from message proglog.v1.UnfinishedJob
+ */
+export type UnfinishedJob = Message<"proglog.v1.UnfinishedJob"> & {
+  /**
+   * Name of the consumer group.
+   *
+   * @generated from field: string group = 1;
+   */
+  group: string;
+
+  /**
+   * ID of the job, such as `0-17`. Empty if its record is corrupt.
+   *
+   * @generated from field: string job_id = 2;
+   */
+  jobId: string;
+};
+
+/**
+ * Describes the message proglog.v1.UnfinishedJob.
+ * Use `create(UnfinishedJobSchema)` to create a new message.
+ */
+export const UnfinishedJobSchema: GenMessage<UnfinishedJob> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_topic_service, 5);
 
 /**
  * TransactionSummary describes the open transactions of a partition.
@@ -500,7 +536,7 @@ export type TransactionSummary = Message<"proglog.v1.TransactionSummary"> & {
  * Use `create(TransactionSummarySchema)` to create a new message.
  */
 export const TransactionSummarySchema: GenMessage<TransactionSummary> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 5);
+  messageDesc(file_proglog_v1_topic_service, 6);
 
 /**
  * ArchiveVerification describes what the servers have found by reading a topic's archive back.
@@ -551,7 +587,7 @@ export type ArchiveVerification = Message<"proglog.v1.ArchiveVerification"> & {
  * Use `create(ArchiveVerificationSchema)` to create a new message.
  */
 export const ArchiveVerificationSchema: GenMessage<ArchiveVerification> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 6);
+  messageDesc(file_proglog_v1_topic_service, 7);
 
 /**
  * DamagedRange is the range of offsets of a damaged object in the archive.
@@ -579,7 +615,7 @@ export type DamagedRange = Message<"proglog.v1.DamagedRange"> & {
  * Use `create(DamagedRangeSchema)` to create a new message.
  */
 export const DamagedRangeSchema: GenMessage<DamagedRange> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 7);
+  messageDesc(file_proglog_v1_topic_service, 8);
 
 /**
  * DeduplicationStatus describes the record IDs that a topic remembers.
@@ -623,7 +659,7 @@ export type DeduplicationStatus = Message<"proglog.v1.DeduplicationStatus"> & {
  * Use `create(DeduplicationStatusSchema)` to create a new message.
  */
 export const DeduplicationStatusSchema: GenMessage<DeduplicationStatus> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 8);
+  messageDesc(file_proglog_v1_topic_service, 9);
 
 /**
  * CompactionStatus describes the progress of compaction on the responding replica.
@@ -673,7 +709,7 @@ export type CompactionStatus = Message<"proglog.v1.CompactionStatus"> & {
  * Use `create(CompactionStatusSchema)` to create a new message.
  */
 export const CompactionStatusSchema: GenMessage<CompactionStatus> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 9);
+  messageDesc(file_proglog_v1_topic_service, 10);
 
 /**
  * Request message for TopicService.CreateTopic.
@@ -709,7 +745,7 @@ export type CreateTopicRequest = Message<"proglog.v1.CreateTopicRequest"> & {
  * Use `create(CreateTopicRequestSchema)` to create a new message.
  */
 export const CreateTopicRequestSchema: GenMessage<CreateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 10);
+  messageDesc(file_proglog_v1_topic_service, 11);
 
 /**
  * Response message for TopicService.CreateTopic.
@@ -730,7 +766,7 @@ export type CreateTopicResponse = Message<"proglog.v1.CreateTopicResponse"> & {
  * Use `create(CreateTopicResponseSchema)` to create a new message.
  */
 export const CreateTopicResponseSchema: GenMessage<CreateTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 11);
+  messageDesc(file_proglog_v1_topic_service, 12);
 
 /**
  * Request message for TopicService.GetTopic.
@@ -766,7 +802,7 @@ export type GetTopicRequest = Message<"proglog.v1.GetTopicRequest"> & {
  * Use `create(GetTopicRequestSchema)` to create a new message.
  */
 export const GetTopicRequestSchema: GenMessage<GetTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 12);
+  messageDesc(file_proglog_v1_topic_service, 13);
 
 /**
  * Response message for TopicService.GetTopic.
@@ -801,7 +837,7 @@ export type GetTopicResponse = Message<"proglog.v1.GetTopicResponse"> & {
  * Use `create(GetTopicResponseSchema)` to create a new message.
  */
 export const GetTopicResponseSchema: GenMessage<GetTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 13);
+  messageDesc(file_proglog_v1_topic_service, 14);
 
 /**
  * Request message for TopicService.ListTopics.
@@ -839,7 +875,7 @@ export type ListTopicsRequest = Message<"proglog.v1.ListTopicsRequest"> & {
  * Use `create(ListTopicsRequestSchema)` to create a new message.
  */
 export const ListTopicsRequestSchema: GenMessage<ListTopicsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 14);
+  messageDesc(file_proglog_v1_topic_service, 15);
 
 /**
  * Response message for TopicService.ListTopics.
@@ -867,7 +903,7 @@ export type ListTopicsResponse = Message<"proglog.v1.ListTopicsResponse"> & {
  * Use `create(ListTopicsResponseSchema)` to create a new message.
  */
 export const ListTopicsResponseSchema: GenMessage<ListTopicsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 15);
+  messageDesc(file_proglog_v1_topic_service, 16);
 
 /**
  * Request message for TopicService.UpdateTopic.
@@ -912,7 +948,7 @@ export type UpdateTopicRequest = Message<"proglog.v1.UpdateTopicRequest"> & {
  * Use `create(UpdateTopicRequestSchema)` to create a new message.
  */
 export const UpdateTopicRequestSchema: GenMessage<UpdateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 16);
+  messageDesc(file_proglog_v1_topic_service, 17);
 
 /**
  * Response message for TopicService.UpdateTopic.
@@ -933,7 +969,7 @@ export type UpdateTopicResponse = Message<"proglog.v1.UpdateTopicResponse"> & {
  * Use `create(UpdateTopicResponseSchema)` to create a new message.
  */
 export const UpdateTopicResponseSchema: GenMessage<UpdateTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 17);
+  messageDesc(file_proglog_v1_topic_service, 18);
 
 /**
  * Request message for TopicService.AddPartitions.
@@ -977,7 +1013,7 @@ export type AddPartitionsRequest = Message<"proglog.v1.AddPartitionsRequest"> & 
  * Use `create(AddPartitionsRequestSchema)` to create a new message.
  */
 export const AddPartitionsRequestSchema: GenMessage<AddPartitionsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 18);
+  messageDesc(file_proglog_v1_topic_service, 19);
 
 /**
  * Response message for TopicService.AddPartitions.
@@ -998,7 +1034,7 @@ export type AddPartitionsResponse = Message<"proglog.v1.AddPartitionsResponse"> 
  * Use `create(AddPartitionsResponseSchema)` to create a new message.
  */
 export const AddPartitionsResponseSchema: GenMessage<AddPartitionsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 19);
+  messageDesc(file_proglog_v1_topic_service, 20);
 
 /**
  * Request message for TopicService.DeleteTopic.
@@ -1027,7 +1063,7 @@ export type DeleteTopicRequest = Message<"proglog.v1.DeleteTopicRequest"> & {
  * Use `create(DeleteTopicRequestSchema)` to create a new message.
  */
 export const DeleteTopicRequestSchema: GenMessage<DeleteTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 20);
+  messageDesc(file_proglog_v1_topic_service, 21);
 
 /**
  * Response message for TopicService.DeleteTopic.
@@ -1049,7 +1085,7 @@ export type DeleteTopicResponse = Message<"proglog.v1.DeleteTopicResponse"> & {
  * Use `create(DeleteTopicResponseSchema)` to create a new message.
  */
 export const DeleteTopicResponseSchema: GenMessage<DeleteTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 21);
+  messageDesc(file_proglog_v1_topic_service, 22);
 
 /**
  * Request message for TopicService.TrimTopic.
@@ -1093,7 +1129,7 @@ export type TrimTopicRequest = Message<"proglog.v1.TrimTopicRequest"> & {
  * Use `create(TrimTopicRequestSchema)` to create a new message.
  */
 export const TrimTopicRequestSchema: GenMessage<TrimTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 22);
+  messageDesc(file_proglog_v1_topic_service, 23);
 
 /**
  * Response message for TopicService.TrimTopic.
@@ -1124,7 +1160,7 @@ export type TrimTopicResponse = Message<"proglog.v1.TrimTopicResponse"> & {
  * Use `create(TrimTopicResponseSchema)` to create a new message.
  */
 export const TrimTopicResponseSchema: GenMessage<TrimTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 23);
+  messageDesc(file_proglog_v1_topic_service, 24);
 
 /**
  * Request message for TopicService.EraseDeletedKeys.
@@ -1145,6 +1181,20 @@ export type EraseDeletedKeysRequest = Message<"proglog.v1.EraseDeletedKeysReques
    * @generated from field: uint64 topic_id = 2;
    */
   topicId: bigint;
+
+  /**
+   * If set, the call does not wait for the unfinished jobs of other keys.
+   *
+   * @generated from field: bytes key = 3;
+   */
+  key: Uint8Array;
+
+  /**
+   * Like `key`, for all keys that begin with these bytes. Set at most one of the two.
+   *
+   * @generated from field: bytes key_prefix = 4;
+   */
+  keyPrefix: Uint8Array;
 };
 
 /**
@@ -1152,7 +1202,7 @@ export type EraseDeletedKeysRequest = Message<"proglog.v1.EraseDeletedKeysReques
  * Use `create(EraseDeletedKeysRequestSchema)` to create a new message.
  */
 export const EraseDeletedKeysRequestSchema: GenMessage<EraseDeletedKeysRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 24);
+  messageDesc(file_proglog_v1_topic_service, 25);
 
 /**
  * Response message for TopicService.EraseDeletedKeys.
@@ -1167,7 +1217,7 @@ export type EraseDeletedKeysResponse = Message<"proglog.v1.EraseDeletedKeysRespo
  * Use `create(EraseDeletedKeysResponseSchema)` to create a new message.
  */
 export const EraseDeletedKeysResponseSchema: GenMessage<EraseDeletedKeysResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 25);
+  messageDesc(file_proglog_v1_topic_service, 26);
 
 /**
  * Request message for TopicService.FindOffset.
@@ -1222,7 +1272,7 @@ export type FindOffsetRequest = Message<"proglog.v1.FindOffsetRequest"> & {
  * Use `create(FindOffsetRequestSchema)` to create a new message.
  */
 export const FindOffsetRequestSchema: GenMessage<FindOffsetRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 26);
+  messageDesc(file_proglog_v1_topic_service, 27);
 
 /**
  * Response message for TopicService.FindOffset.
@@ -1281,7 +1331,7 @@ export type FindOffsetResponse = Message<"proglog.v1.FindOffsetResponse"> & {
  * Use `create(FindOffsetResponseSchema)` to create a new message.
  */
 export const FindOffsetResponseSchema: GenMessage<FindOffsetResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 27);
+  messageDesc(file_proglog_v1_topic_service, 28);
 
 /**
  * Request message for TopicService.GetSchema.
@@ -1309,7 +1359,7 @@ export type GetSchemaRequest = Message<"proglog.v1.GetSchemaRequest"> & {
  * Use `create(GetSchemaRequestSchema)` to create a new message.
  */
 export const GetSchemaRequestSchema: GenMessage<GetSchemaRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 28);
+  messageDesc(file_proglog_v1_topic_service, 29);
 
 /**
  * Response message for TopicService.GetSchema.
@@ -1330,7 +1380,7 @@ export type GetSchemaResponse = Message<"proglog.v1.GetSchemaResponse"> & {
  * Use `create(GetSchemaResponseSchema)` to create a new message.
  */
 export const GetSchemaResponseSchema: GenMessage<GetSchemaResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 29);
+  messageDesc(file_proglog_v1_topic_service, 30);
 
 /**
  * RegistryEntry is a schema with everything that is needed to decode its data.
@@ -1366,7 +1416,7 @@ export type RegistryEntry = Message<"proglog.v1.RegistryEntry"> & {
  * Use `create(RegistryEntrySchema)` to create a new message.
  */
 export const RegistryEntrySchema: GenMessage<RegistryEntry> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 30);
+  messageDesc(file_proglog_v1_topic_service, 31);
 
 /**
  * KeyIndexMode determines which partitions of a topic have a key index.
@@ -1507,6 +1557,13 @@ export const KeyErasureWait = {
    * @generated from enum value: KEY_ERASURE_WAIT_ARCHIVE = 5;
    */
   ARCHIVE: 5,
+
+  /**
+   * Some of them wait for the unfinished jobs of their keys, in groups that hold retention.
+   *
+   * @generated from enum value: KEY_ERASURE_WAIT_JOB = 6;
+   */
+  JOB: 6,
 } as const;
 
 /**
@@ -1645,6 +1702,9 @@ export const TopicService: GenService<{
    * waiting for `compaction_max_lag`. It returns when no replica has these records in any file,
    * including the journal. For a partitioned topic, it covers all partitions. It waits until
    * shortly before its deadline, or for a minute if it has none. It is safe to retry.
+   *
+   * A key is erased only after the consumer groups that hold retention have finished its jobs.
+   * The call waits for that too, unless `key` or `key_prefix` selects only other keys.
    *
    * Errors:
    * - FAILED_PRECONDITION (ERASURE_OFF): the topic keeps the histories of deleted keys.
