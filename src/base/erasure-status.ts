@@ -11,6 +11,17 @@ interface Erasure {
   readonly waitingFor: number;
   readonly dueTimeUnixUs?: bigint | undefined;
   readonly rewritingServers: readonly string[];
+  readonly unfinishedJobs: readonly Job[];
+}
+
+/** `UnfinishedJob` of the API. */
+interface Job {
+  readonly group: string;
+  readonly jobId: string;
+}
+
+export function printJob({ group, jobId }: Job): string {
+  return `${jobId === "" ? "a corrupt job" : `job ${jobId}`} of group ${group}`;
 }
 
 type Status = { readonly keyErasure?: Erasure | undefined } | undefined;
@@ -29,7 +40,7 @@ interface Described {
 }
 
 /** Values of the API's `KeyErasureWait`. */
-const WAIT = { nothing: 1, index: 2, dueTime: 3, transaction: 4, archive: 5 } as const;
+const WAIT = { nothing: 1, index: 2, dueTime: 3, transaction: 4, archive: 5, job: 6 } as const;
 
 /**
  * Says what remains of the deleted keys of a topic, and why.
@@ -76,6 +87,11 @@ function describeWait(
   if (cause === WAIT.index) return `${subject} while the topic is searched for them`;
   if (cause === WAIT.transaction) return `${subject} for an open transaction to end`;
   if (cause === WAIT.archive) return `${subject} for the archive to catch up`;
+  if (cause === WAIT.job) {
+    const jobs = new Set(erasures.flatMap(({ unfinishedJobs }) => unfinishedJobs.map(printJob)));
+    const names = printNames([...jobs].map((name) => ({ name })));
+    return `${subject}, and a key is erased only after its jobs have run or are canceled: ${names}`;
+  }
   const times = erasures.flatMap(({ dueTimeUnixUs }) => dueTimeUnixUs ?? []);
   if (cause !== WAIT.dueTime || times.length === 0) return `${subject} for an unknown reason`;
   const latest = BigInt(Math.max(...times.map(Number)));

@@ -7,7 +7,7 @@ import type { Freshness } from "../base/freshness.ts";
 import type { RetentionHold } from "../base/retention-hold.ts";
 import type { Member, MemberState } from "../metadata/members.ts";
 import type { PartitionedTopic } from "../topics/records/partitioning.ts";
-import type { Waiting } from "../topics/records/reads.ts";
+import type { KeySelector, Waiting } from "../topics/records/reads.ts";
 import type { KafkaCluster } from "./kafka/kafka-cluster.ts";
 import type { ClusterTransactions } from "./transactions/cluster-transactions.ts";
 import type { TransactionSummary } from "./transactions/messages.ts";
@@ -199,14 +199,24 @@ export interface StoppedGroup {
 export interface KeyErasureStatus {
   readonly erasedOffset: number;
   readonly waitingCount: number | undefined;
-  readonly waitingFor: "nothing" | "index" | "due-time" | "transaction" | "archive";
+  readonly waitingFor: "nothing" | "index" | "due-time" | "transaction" | "archive" | "job";
   readonly dueTimeUs: number | undefined;
   readonly rewritingNodeIds: readonly string[];
+  /** The first jobs for which tombstones wait. */
+  readonly jobs: readonly NamedJob[];
+}
+
+export interface NamedJob {
+  readonly group: string;
+  /** It is empty if the job's record is corrupt. */
+  readonly jobId: string;
 }
 
 export interface ErasureCall {
   readonly topic: string;
   readonly topicId: number;
+  /** The call waits only for the jobs of these keys. By default, it waits for those of all deleted keys. */
+  readonly selector?: KeySelector | undefined;
   readonly caller: Abortable;
   /** When the wait ends, in monotonic time. */
   readonly endMs: number;

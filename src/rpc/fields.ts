@@ -175,6 +175,19 @@ export function pageOf<Item>(
 }
 
 /** The topic that a message names. */
+/** The fields `key` and `key_prefix` of a request. Without either, it selects all keys. @throws FIELD_INVALID */
+export function toKeySelector({
+  key,
+  keyPrefix,
+}: {
+  readonly key: Uint8Array;
+  readonly keyPrefix: Uint8Array;
+}): { readonly key: Uint8Array; readonly isPrefix?: true } {
+  if (key.length > 0 && keyPrefix.length > 0)
+    throw fieldError("key", "it cannot be used together with key_prefix");
+  return key.length > 0 ? { key } : { key: keyPrefix, isPrefix: true };
+}
+
 export function toTopicRequest({
   topic,
   topicId = 0n,

@@ -1,5 +1,5 @@
 import { mayKnow } from "../access/caller.ts";
-import type { TopicNeed } from "../cluster/cluster-view.ts";
+import type { ErasureCall, TopicNeed } from "../cluster/cluster-view.ts";
 import type { StoredSettingName, TopicSettings } from "../topics/definitions/settings.ts";
 import type { Growth } from "../topics/topics.ts";
 import { ANY_PART, WHOLE_TOPIC } from "./access/topic-use.ts";
@@ -180,7 +180,7 @@ const ERASURE_MARGIN: Margin = { msMax: 1_000, part: 0.25 };
 
 export const ERASE_DELETED_KEYS = operation(
   withUse(TO_LEADER, () => WHOLE_TOPIC),
-  (node, request: TopicRequest, caller) => {
+  (node, request: TopicRequest & Pick<ErasureCall, "selector">, caller) => {
     const { name: topic, id: topicId } = node.topicOf(request).info;
     const { deadlineMs, giveUpMs, server } = caller;
     const nowMs = server.clock.monotonicMs();
@@ -188,7 +188,13 @@ export const ERASE_DELETED_KEYS = operation(
       deadlineMs === undefined
         ? nowMs + ERASURE_WAIT_MS
         : giveUpMs - marginOf(giveUpMs - nowMs, ERASURE_MARGIN);
-    return node.view.eraseDeletedKeys({ topic, topicId, caller, endMs });
+    return node.view.eraseDeletedKeys({
+      topic,
+      topicId,
+      selector: request.selector,
+      caller,
+      endMs,
+    });
   },
 );
 

@@ -2,13 +2,18 @@
 
 import type { Abortable } from "../../base/abortable.ts";
 import { Backoff, NO_JITTER } from "../../base/backoff.ts";
+import { bytesEqual, EMPTY_BYTES } from "../../base/bytes.ts";
+import { printJob } from "../../base/erasure-status.ts";
 import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
 import { ERASE_OFF } from "../../base/setting-definitions.ts";
 import { waitFor } from "../../base/wait.ts";
 import { membersOf } from "../../raft/core.ts";
 import { erasableEndOf } from "../../topics/erasure/aborted-eraser.ts";
+import { UNKNOWN } from "../../topics/keys/key-query.ts";
+import type { KeySelector } from "../../topics/records/reads.ts";
+import { isPostponed } from "../../topics/state/erasure-point.ts";
 import type { Archiver } from "../backup/archiver.ts";
-import type { ErasureCall } from "../cluster-view.ts";
+import type { ErasureCall, NamedJob } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
 import { callReplicas } from "../peers/replica-calls.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
@@ -24,6 +29,7 @@ const CAUSES = {
   index: "the topic is being searched for tombstones",
   transaction: "an open transaction precedes a tombstone or an aborted record",
   archive: "the continuous archive does not have the tombstones yet",
+  job: "a deleted key has an unfinished job",
   servers: "erased records may remain in the files of",
 } as const;
 
@@ -45,9 +51,15 @@ export class ImmediateErasure {
   readonly #term: number;
   /** The replicas that have finished. */
   readonly #finishedIds = new Set<number>();
+  readonly #selector: KeySelector;
+  /** Whether the tombstones that were read have one of the caller's keys, by their offsets. */
+  readonly #isSelected = new Map<number, boolean>();
+  /** The job for which the call waits. */
+  #job: NamedJob | undefined;
 
   /** @throws as `Reconciler.find` */
-  constructor(parts: Parts, { topic, topicId, caller, endMs }: ErasureCall) {
+  constructor(parts: Parts, { topic, topicId, selector, caller, endMs }: ErasureCall) {
+    this.#selector = selector ?? { key: EMPTY_BYTES };
     this.#parts = parts;
     this.#replica = parts.node.replicas.find(topic, topicId);
     this.#caller = caller;
@@ -154,7 +166,34 @@ export class ImmediateErasure {
       const timeoutMs = Math.max(0, this.#endMs - node.clock.monotonicMs()) / 2;
       await archiver.lastUploads.flush({ topicIds: [entry.id], timeoutMs });
     }
-    return cause;
+    return cause ?? (await this.#findHeld(before));
+  }
+
+  /** Tells whether a tombstone of the caller's keys still waits. Those of other keys may. */
+  async #findHeld(before: number): Promise<Cause | undefined> {
+    const { planner } = this.#parts;
+    const { machine } = this.#replica;
+    const waiting = await planner.findWaiting(this.#replica);
+    if (waiting === UNKNOWN) return "index";
+    for (const offset of waiting.filter((one) => one < before)) {
+      // One that is not postponed also keeps all later ones waiting.
+      if (isPostponed(machine.state.keyErasure, offset) && !(await this.#selects(offset))) continue;
+      const job = planner.holderOf(this.#replica, offset);
+      this.#job = job && (await planner.nameOf(this.#replica, job));
+      return job === undefined ? "index" : "job";
+    }
+    return undefined;
+  }
+
+  async #selects(tombstone: number): Promise<boolean> {
+    const { key: wanted, isPrefix } = this.#selector;
+    if (wanted.length === 0) return true;
+    if (!this.#isSelected.has(tombstone)) {
+      const [key] = await this.#replica.machine.tombstones.firstKeysAt([tombstone]);
+      const part = isPrefix ? key?.subarray(0, wanted.length) : key;
+      this.#isSelected.set(tombstone, part !== undefined && bytesEqual(part, wanted));
+    }
+    return this.#isSelected.get(tombstone) === true;
   }
 
   async #askReplicas(wanted: Omit<WantedErasure, "replicaId">): Promise<Cause | undefined> {
@@ -193,11 +232,15 @@ export class ImmediateErasure {
     const unfinishedIds = waitingFor === "servers" ? this.#unfinishedIds() : [];
     const nodeIds = unfinishedIds.flatMap((one) => this.#parts.node.raft.nodeOf(id, one) ?? []);
     const servers = nodeIds.sort().join(",");
-    const where = ` ${nodeIds.length === 1 ? "server" : "servers"} ${nodeIds.join(", ")}`;
+    const { group = "", jobId = "" } = (waitingFor === "job" && this.#job) || {};
+    const details: Partial<Record<Cause, string>> = {
+      servers: ` ${nodeIds.length === 1 ? "server" : "servers"} ${nodeIds.join(", ")}`,
+      job: `, which must run or be canceled first: ${printJob({ group, jobId })}`,
+    };
     return new ProglogError(
       "ERASURE_PENDING",
-      `The erasure of deleted keys in topic "${topic}" has not finished: ${CAUSES[waitingFor]}${waitingFor === "servers" ? where : ""}`,
-      { metadata: { topic, waitingFor, servers } },
+      `The erasure of deleted keys in topic "${topic}" has not finished: ${CAUSES[waitingFor]}${details[waitingFor] ?? ""}`,
+      { metadata: { topic, waitingFor, servers, group, jobId } },
     );
   }
 }

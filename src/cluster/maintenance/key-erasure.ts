@@ -1,19 +1,28 @@
 import { COUNTED_TOMBSTONES_MAX } from "../../base/erasure-status.ts";
+import { LEVELS } from "../../base/features.ts";
+import { ERASE_AUTO } from "../../base/setting-definitions.ts";
 import { toOffset } from "../../base/units.ts";
 import { waitFor } from "../../base/wait.ts";
 import { membersOf } from "../../raft/core.ts";
 import { ifSound } from "../../storage/errors.ts";
+import { identityAt } from "../../topics/delivery/job-locator.ts";
 import { ErasedJobs } from "../../topics/jobs/erased-jobs.ts";
+import { HeldTombstones, type HoldingJob, isHolding } from "../../topics/jobs/postponed-erasure.ts";
 import { UNKNOWN, type WaitForIndex } from "../../topics/keys/key-query.ts";
 import type { PartitionMachine } from "../../topics/replica/partition-machine.ts";
 import {
+  coveredCountOf,
   erasesKeys,
   erasingRangeOf,
+  isPostponed,
   type KeyErasure,
+  keyErasureAfter,
+  uncoveredRangeOf,
+  unmarkedEndOf,
   waitingRangeOf,
 } from "../../topics/state/erasure-point.ts";
 import type { ArchivedOffsets } from "../backup/archived-offsets.ts";
-import type { KeyErasureStatus } from "../cluster-view.ts";
+import type { KeyErasureStatus, NamedJob } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { erasureWaitUsOf } from "./erasure-wait.ts";
@@ -23,8 +32,26 @@ import { StreamRemnants } from "./stream-remnants.ts";
 /** How long a search waits for the newest records to be indexed. The other topics of a round wait meanwhile. */
 const INDEX_WAIT_MS = 200;
 
+/** How long a round waits for the search for held tombstones, which then continues by itself. */
+const SEARCH_WAIT_MS = 5_000;
+
+/** A partition's state lists at most so many postponed tombstones. Its erasures end at the next one that a job holds. */
+export const POSTPONED_TOMBSTONES_MAX = 1_000;
+
+/** The jobs that a status names. */
+const NAMED_JOBS_MAX = 10;
+
 /** What keeps an erasure from being proposed. With "servers", a replica is being copied. */
-type Hold = "transaction" | "archive" | "servers";
+type Hold = "transaction" | "archive" | "servers" | "index";
+
+/** What the leader keeps from one erasure to the next, in its term. */
+interface Planning {
+  readonly remnants: StreamRemnants;
+  /** The result of the last search for held tombstones, by their offsets. */
+  holders: ReadonlyMap<number, HoldingJob>;
+  /** That search may take longer than a round. */
+  proposing: Promise<Hold | undefined> | undefined;
+}
 
 /** What the leader of a topic has found out in its term. */
 interface Known {
@@ -33,10 +60,10 @@ interface Known {
   mode: number | undefined;
   /** No tombstone that waits is older. A topic is therefore searched only when one could be due. */
   oldestUs: number | undefined;
-  /** The replicas that have rewritten their files and purged their journals for the erasure up to `endOffset`. */
-  finished: { readonly endOffset: number; readonly replicaIds: Set<number> };
+  /** The replicas that have rewritten their files and purged their journals for this erasure. */
+  readonly finishedIds: Set<number>;
   readonly jobs: ErasedJobs;
-  readonly remnants: StreamRemnants;
+  readonly planning: Planning;
 }
 
 /** The leader's part in the erasure of deleted keys: see `topics/state/erasure-point.ts`. */
@@ -59,13 +86,12 @@ export class KeyErasurePlanner {
     // An erasure frees disk space, so it does not depend on an append.
     await this.deleteRemnants(replica).catch(this.#node.errors.tolerate(replica.entry.id));
     const isOnTime = !isOn || (await this.#proposeIfDue(replica, reports));
-    const { point, finished } = this.#knownOf(replica);
-    const { endOffset, replicaIds } = finished;
+    const { point, finishedIds } = this.#knownOf(replica);
     // The cancellations make the replicas purge their journals again.
     if (!(await this.cancelJobs(replica, point))) return isOnTime;
     for (const replicaId of this.#unfinishedOthers(replica)) {
       const report = await reports.compactedOf(replica.entry.id, replicaId);
-      if ((report?.keysErasedOffset ?? 0) >= endOffset) replicaIds.add(replicaId);
+      if ((report?.keysErasedOffset ?? 0) >= coveredCountOf(point)) finishedIds.add(replicaId);
     }
     return isOnTime;
   }
@@ -78,47 +104,84 @@ export class KeyErasurePlanner {
   /** These replicas have no records of the erasure up to `point` any more. */
   noteFinished(replica: LocalReplica, point: KeyErasure, replicaIds: Iterable<number>): void {
     const known = this.#knownOf(replica);
-    if (known.point === point) for (const id of replicaIds) known.finished.replicaIds.add(id);
+    if (known.point === point) for (const id of replicaIds) known.finishedIds.add(id);
   }
 
-  /** Proposes an erasure now if a tombstone below `offset` waits. @returns why such a tombstone still waits */
+  /** Proposes an erasure now if a tombstone below `offset` waits, and no job holds it. @returns why such a tombstone still waits */
   async eraseBelow(
     replica: LocalReplica,
     reports: ReplicaReports,
     offset: number,
-  ): Promise<Hold | "index" | undefined> {
+  ): Promise<Hold | undefined> {
     for (;;) {
       const found = await this.#findWaiting(replica.machine, 1);
       if (found === UNKNOWN) return "index";
-      const [first = offset] = found;
+      const first = found.find((one) => this.holderOf(replica, one) === undefined) ?? offset;
       if (first >= offset) return undefined;
       const hold = await this.#propose(replica, reports, first);
       if (hold !== undefined) return hold;
     }
   }
 
+  /** The postponed tombstones, and the first of those that no erasure has reached. */
+  findWaiting(replica: LocalReplica): Promise<number[] | typeof UNKNOWN> {
+    return this.#findWaiting(replica.machine, 1);
+  }
+
+  /** The unfinished job for which the tombstone is known to wait. */
+  holderOf(replica: LocalReplica, tombstone: number): HoldingJob | undefined {
+    const job = this.#knownOf(replica).planning.holders.get(tombstone);
+    return job && isHolding(replica.handle.groups.led, job) ? job : undefined;
+  }
+
+  async nameOf({ handle }: LocalReplica, { group, offset }: HoldingJob): Promise<NamedJob> {
+    return { group, jobId: (await ifSound(identityAt(handle.groups.led, offset))) ?? "" };
+  }
+
   /** See {@link StreamRemnants.delete}. */
   deleteRemnants(replica: LocalReplica): Promise<boolean> {
-    return this.#knownOf(replica).remnants.delete();
+    return this.#knownOf(replica).planning.remnants.delete();
   }
 
   async #proposeIfDue(replica: LocalReplica, reports: ReplicaReports): Promise<boolean> {
-    const { machine } = replica;
+    const { machine, handle } = replica;
+    const { clock, errors } = this.#node;
     const known = this.#knownOf(replica);
-    const nowUs = this.#node.clock.wallUs();
+    const nowUs = clock.wallUs();
     // Erasing early does no harm, so a time that a wrong clock has put into the future counts as well.
     const isDue = (timeUs: number) => Math.abs(nowUs - timeUs) >= erasureWaitUsOf(machine);
-    if (known.oldestUs !== undefined && !isDue(known.oldestUs)) return true;
+    const isFree = (offset: number) => this.holderOf(replica, offset) === undefined;
+    const { postponed, promised } = known.point;
+    const isUnknown = postponed?.some(isFree) || promised !== undefined;
+    if (!isUnknown && known.oldestUs !== undefined && !isDue(known.oldestUs)) return true;
     const found = await this.#findWaiting(machine, 1);
     if (found === UNKNOWN) return false;
-    const [first] = found;
-    known.oldestUs = first === undefined ? nowUs : await appendTimeOf(machine, first);
-    if (first === undefined || !isDue(known.oldestUs)) return true;
-    return (await this.#propose(replica, reports, first)) === undefined;
+    const next = found.find((offset) => !isPostponed(known.point, offset));
+    known.oldestUs = next === undefined ? nowUs : await appendTimeOf(machine, next);
+    if (promised !== undefined && (next ?? promised.endOffset) >= promised.endOffset)
+      await handle.endPromise(promised);
+    const first = found.find(isFree);
+    if (first === undefined || !isDue(await appendTimeOf(machine, first))) return true;
+    const proposing = this.#propose(replica, reports, first).then((hold) => hold === undefined);
+    proposing.catch(errors.tolerate(replica.entry.id));
+    return (await waitFor(clock, SEARCH_WAIT_MS, proposing)) ?? false;
   }
 
-  /** Proposes an erasure that covers at least the tombstone at `first`. @returns what prevents that */
-  async #propose(
+  /** Proposes an erasure that covers or postpones the tombstone at `first`, or waits for the one in progress. */
+  #propose(
+    replica: LocalReplica,
+    reports: ReplicaReports,
+    first: number,
+  ): Promise<Hold | undefined> {
+    const { planning } = this.#knownOf(replica);
+    planning.proposing ??= this.#searchAndPropose(replica, reports, first).finally(() => {
+      planning.proposing = undefined;
+    });
+    return planning.proposing;
+  }
+
+  /** @returns what prevents the erasure */
+  async #searchAndPropose(
     replica: LocalReplica,
     reports: ReplicaReports,
     first: number,
@@ -127,16 +190,35 @@ export class KeyErasurePlanner {
     const { state } = machine;
     // If a record is erased before it is archived, the times at which it existed cannot be restored.
     const isOutOfSpace = await reports.isOutOfSpace(replica);
-    const endOffset = Math.min(
-      state.stableOffset,
-      isOutOfSpace ? Infinity : this.#archived.of(replica),
+    const { keyErasure: last, settings, stableOffset } = state;
+    const { before, markedFrom = before } = erasingRangeOf(state);
+    const isAll = first < markedFrom && markedFrom > unmarkedEndOf(last);
+    const isAuto = settings.eraseDeletedKeys === ERASE_AUTO;
+    const archivedEnd = isOutOfSpace ? Infinity : this.#archived.of(replica);
+    const end = Math.min(
+      stableOffset,
+      archivedEnd,
+      isAll ? markedFrom : isAuto ? Infinity : before,
     );
-    if (endOffset <= first) return state.stableOffset <= first ? "transaction" : "archive";
+    if (end <= first) return stableOffset <= first ? "transaction" : "archive";
+    const postponedMax = this.#node.hasLevel(LEVELS.heldErasure) ? POSTPONED_TOMBSTONES_MAX : 0;
+    const held = new HeldTombstones(handle.groups.led, postponedMax);
+    const whole = { endOffset: end, isAll, postponed: [], released: [] };
+    await held.search(last, keyErasureAfter(last, whole, 0));
+    this.#knownOf(replica).planning.holders = held.jobs;
+    if (held.limit <= first) return undefined;
+    const endOffset = Math.min(end, held.limit);
     if (!isOutOfSpace && !(await this.#archived.confirm(replica, state.startOffset, endOffset)))
       return "archive";
     if (machine.copies.holdsPlans) return "servers";
-    const isAll = erasingRangeOf(state).markedFrom === undefined;
-    await handle.eraseKeys({ endOffset, isAll, postponed: [], released: [] });
+    if (!held.isCurrent || state.keyErasure !== last || state.settings !== settings) return "index";
+    const isFree = (offset: number) => offset < held.limit && !held.jobs.has(offset);
+    await handle.eraseKeys({
+      endOffset,
+      isAll,
+      postponed: [...held.jobs.keys()].filter((one) => one < endOffset && !isPostponed(last, one)),
+      released: last.postponed?.filter(isFree) ?? [],
+    });
     return undefined;
   }
 
@@ -159,17 +241,23 @@ export class KeyErasurePlanner {
     const isOn = erasesKeys(state);
     if (!isOn && state.keyErasure.endOffset === 0) return undefined;
     const found = isOn ? await this.#findWaiting(machine, COUNTED_TOMBSTONES_MAX) : [];
-    const first = found === UNKNOWN ? undefined : found[0];
+    const waiting = found === UNKNOWN ? [] : found;
+    const [first] = waiting;
     const timeUs = first === undefined ? undefined : await appendTimeOf(machine, first);
     const rewritingNodeIds = this.#rewritingNodeIds(replica);
     if (!isOn && rewritingNodeIds.length === 0) return undefined;
     const dueTimeUs = timeUs === undefined ? undefined : timeUs + erasureWaitUsOf(machine);
+    const holders = waiting.flatMap((offset) => this.holderOf(replica, offset) ?? []);
+    const jobs: NamedJob[] = [];
+    for (const job of holders.slice(0, NAMED_JOBS_MAX)) jobs.push(await this.nameOf(replica, job));
+    const cause = jobs.length > 0 ? "job" : this.#causeOf(replica, first, dueTimeUs);
     return {
       erasedOffset: state.keyErasure.endOffset,
-      waitingCount: found === UNKNOWN ? undefined : found.length,
-      waitingFor: found === UNKNOWN ? "index" : this.#causeOf(replica, first, dueTimeUs),
+      waitingCount: found === UNKNOWN ? undefined : Math.min(found.length, COUNTED_TOMBSTONES_MAX),
+      waitingFor: found === UNKNOWN ? "index" : cause,
       dueTimeUs,
       rewritingNodeIds,
+      jobs,
     };
   }
 
@@ -180,6 +268,7 @@ export class KeyErasurePlanner {
     return first >= this.#archived.of(replica) ? "archive" : "due-time";
   }
 
+  /** The postponed tombstones and up to `max` others, ascending. */
   async #findWaiting({ state, tombstones }: PartitionMachine, max: number) {
     const { clock } = this.#node;
     const dueMs = clock.monotonicMs() + INDEX_WAIT_MS;
@@ -189,34 +278,38 @@ export class KeyErasurePlanner {
       const isIndexed = indexing.then(() => true);
       return (await waitFor(clock, leftMs, isIndexed)) === true;
     };
-    const range = waitingRangeOf(state);
-    return range === undefined ? [] : await tombstones.list(range, max, wait);
+    const { postponed = [] } = state.keyErasure;
+    const range = uncoveredRangeOf(state);
+    const found = range ? await tombstones.list({ ...range, postponed }, max, wait) : [];
+    return found === UNKNOWN ? found : [...postponed, ...found].sort((left, right) => left - right);
   }
 
   #rewritingNodeIds(replica: LocalReplica): string[] {
     const { purge, raft, server } = this.#node;
     const { entry, machine } = replica;
-    const isOwnLeft = purge.erasedOffsetOf(replica) < machine.state.keyErasure.endOffset;
+    const isOwnLeft = purge.erasedOffsetOf(replica) < coveredCountOf(machine.state.keyErasure);
     const others = this.#unfinishedOthers(replica).map((id) => raft.nodeOf(entry.id, id) ?? "");
     return [...(isOwnLeft ? [server.nodeId] : []), ...others].sort();
   }
 
   #unfinishedOthers(replica: LocalReplica): number[] {
-    const { endOffset, replicaIds } = this.#knownOf(replica).finished;
-    const isLeft = (id: number) => id !== replica.checkpointer.replicaId && !replicaIds.has(id);
-    return endOffset === 0 ? [] : [...membersOf(replica.raft.conf)].filter(isLeft);
+    const { point, finishedIds } = this.#knownOf(replica);
+    const isLeft = (id: number) => id !== replica.checkpointer.replicaId && !finishedIds.has(id);
+    return point.endOffset === 0 ? [] : [...membersOf(replica.raft.conf)].filter(isLeft);
   }
 
   #knownOf(replica: LocalReplica): Known {
     const { term } = replica.raft;
     const { keyErasure: point, settings } = replica.machine.state;
-    const [{ endOffset }, mode] = [point, settings.eraseDeletedKeys];
-    const finished = { endOffset, replicaIds: new Set<number>() };
+    const mode = settings.eraseDeletedKeys;
     let known = this.#known.get(replica);
     if (known?.term !== term || known.point !== point) {
       const jobs = known?.jobs ?? new ErasedJobs(replica.handle.groups);
-      const remnants = known?.term === term ? known.remnants : new StreamRemnants(replica);
-      known = { term, point, mode, oldestUs: undefined, finished, jobs, remnants };
+      const planning =
+        known?.term === term
+          ? known.planning
+          : { remnants: new StreamRemnants(replica), holders: new Map(), proposing: undefined };
+      known = { term, point, mode, oldestUs: undefined, finishedIds: new Set(), jobs, planning };
       this.#known.set(replica, known);
     }
     // With another mode, older tombstones may count.

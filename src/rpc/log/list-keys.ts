@@ -16,7 +16,7 @@ import {
 import { fieldError } from "../../service/request-errors.ts";
 import { encodedOf } from "../calls/envelope.ts";
 import { checkKnownFields, readRequest } from "../check-request.ts";
-import { readPageToken, toConsistency, writePageToken } from "../fields.ts";
+import { readPageToken, toConsistency, toKeySelector, writePageToken } from "../fields.ts";
 import type { UnaryMethod } from "../method.ts";
 import { recordsAt } from "../record-count.ts";
 import { encodeConsumed, sizesFor } from "./responses.ts";
@@ -29,10 +29,8 @@ export const LIST_KEYS_METHOD: UnaryMethod<ListKeysRequest, ListKeysResult> = {
     const message = readRequest(ListKeysRequestSchema, body);
     // Ignoring a filter would list more keys than the caller means, and it may go on to delete them.
     checkKnownFields(ListKeysRequestSchema, message);
-    const { topic, key, keyPrefix, pageSize, pageToken, deletable } = message;
-    if (key.length > 0 && keyPrefix.length > 0)
-      throw fieldError("key", "it cannot be used together with key_prefix");
-    const selector = key.length > 0 ? { key } : { key: keyPrefix, isPrefix: true };
+    const { topic, pageSize, pageToken, deletable } = message;
+    const selector = toKeySelector(message);
     const list = { selector, isForDeletion: deletable };
     const resumed = resumedAt(message);
     if (deletable && selector.key.length === 0)

@@ -29,6 +29,7 @@ import {
   readPage,
   toConsistency,
   toDuration,
+  toKeySelector,
   toOffsetValue,
   toStart,
   toTimestamp,
@@ -184,7 +185,12 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
     ),
 
     eraseDeletedKeys: spanning(
-      messages(method.eraseDeletedKeys, ERASE_DELETED_KEYS, toTopicRequest, () => ({})),
+      messages(
+        method.eraseDeletedKeys,
+        ERASE_DELETED_KEYS,
+        (message) => ({ ...toTopicRequest(message), selector: toKeySelector(message) }),
+        () => ({}),
+      ),
       method.eraseDeletedKeys.output,
       async ({ serveAll }) => {
         requireAll(await serveAll());
@@ -267,6 +273,7 @@ const ERASURE_WAITS = {
   "due-time": KeyErasureWait.DUE_TIME,
   transaction: KeyErasureWait.TRANSACTION,
   archive: KeyErasureWait.ARCHIVE,
+  job: KeyErasureWait.JOB,
 } as const satisfies Record<KeyErasureStatus["waitingFor"], KeyErasureWait>;
 
 function toKeyErasureMessage(status: KeyErasureStatus) {
@@ -277,5 +284,6 @@ function toKeyErasureMessage(status: KeyErasureStatus) {
     waitingFor: ERASURE_WAITS[status.waitingFor],
     dueTimeUnixUs: dueTimeUs === undefined ? undefined : BigInt(dueTimeUs),
     rewritingServers: [...status.rewritingNodeIds],
+    unfinishedJobs: [...status.jobs],
   };
 }
