@@ -39,6 +39,7 @@ import { PassedCounter } from "./delivery/passed-counter.ts";
 import { SETTLE_MS_MAX } from "./delivery/poll-queue.ts";
 import { checkDivisible, type QuotaLimit } from "./delivery/quota.ts";
 import { NOTHING_RECEIVED, readRecord } from "./delivery/received.ts";
+import { findTombstones, passTombstones } from "./delivery/skipped-tombstones.ts";
 import { Ticker } from "./delivery/ticker.ts";
 import { type GroupActivity, LIVE_MS } from "./groups/activity.ts";
 import {
@@ -60,7 +61,6 @@ import { POSTPONED_MS_MIN } from "./groups/retry-rules.ts";
 import type { GroupState, Halt, HeldRecords, Settled } from "./groups/state.ts";
 import type { Group } from "./groups/table.ts";
 import { countBlocked, countJobs } from "./jobs/blocking.ts";
-import { findTombstones, passTombstones } from "./jobs/skipped-tombstones.ts";
 import { rescheduledJobs } from "./jobs/status.ts";
 import { waitMsOf } from "./jobs/waiting.ts";
 import type { StoredRecord } from "./records/reads.ts";

@@ -1,7 +1,7 @@
 import type { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { refuse } from "../definitions/errors.ts";
+import { OffsetRanges } from "../records/offset-ranges.ts";
 import { type FoundCopy, findCopy, isKeptCopy, notBeforeOf } from "./copies.ts";
-import { OffsetRanges } from "./offset-ranges.ts";
 import { Schedule } from "./schedule.ts";
 
 /** The limit on the waiting records of a topic. It decides the outcome of appends, so it never changes. */

@@ -14,10 +14,10 @@ import { keysBehindOf } from "../groups/lag.ts";
 import { IN_FLIGHT } from "../groups/open-record.ts";
 import type { PassedRange } from "../groups/passed-tally.ts";
 import type { GroupState } from "../groups/state.ts";
-import { findTombstonesBelow } from "../jobs/skipped-tombstones.ts";
 import type { LedGroups } from "./led-groups.ts";
 import { countLetters } from "./moves.ts";
 import { countPassed } from "./passed-counter.ts";
+import { findTombstonesBelow } from "./skipped-tombstones.ts";
 
 /** A trim frees the disk and removes corrupt records, so it waits no longer than this for the log. */
 const READ_MS_MAX = 1_000;

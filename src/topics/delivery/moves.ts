@@ -5,10 +5,10 @@ import { countNew } from "../groups/lag.ts";
 import { DEAD_LETTER } from "../groups/open-record.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { Group } from "../groups/table.ts";
-import { findTombstonesBelow } from "../jobs/skipped-tombstones.ts";
 import type { MoveOptions } from "./calls.ts";
 import type { LedGroups } from "./led-groups.ts";
 import { countPassed } from "./passed-counter.ts";
+import { findTombstonesBelow } from "./skipped-tombstones.ts";
 
 /** The response to a move waits no longer than this for the log to be read. */
 const COUNT_MS_MAX = 3_000;

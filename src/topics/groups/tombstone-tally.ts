@@ -1,10 +1,10 @@
-import { OffsetRanges } from "../delays/offset-ranges.ts";
+import { OffsetRanges } from "../records/offset-ranges.ts";
 
 /** Beyond this number of separate runs of tombstones, a count that ends among the older ones is an estimate. */
 const RANGES_MAX = 1_024;
 
 /**
- * The tombstones that the leader has found ahead of a consumer group that skips them (`jobs/skipped-tombstones.ts`). It is
+ * The tombstones that the leader has found ahead of a consumer group that skips them (`delivery/skipped-tombstones.ts`). It is
  * not replicated, so no command may depend on it.
  */
 export class TombstoneTally {

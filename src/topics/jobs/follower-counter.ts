@@ -5,6 +5,7 @@
  * nor on the other lanes, and each count only reads what was appended since the last one.
  */
 
+import { RECORDS_MAX, ScanPacer, scan } from "../delivery/job-scan.ts";
 import type { LedGroups } from "../delivery/led-groups.ts";
 import type { BlockingState } from "../groups/jobs/job.ts";
 import { isUnfinished } from "../groups/jobs/progress.ts";
@@ -14,7 +15,6 @@ import { indexOfOffset } from "../groups/open-record.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { Group } from "../groups/table.ts";
 import { PackedFollowers } from "./packed-followers.ts";
-import { RECORDS_MAX, ScanPacer, scan } from "./scan.ts";
 import { type Blocker, blockingStateOf, rescheduledJobs } from "./status.ts";
 
 /** The jobs below `end` that follow the job at `offset` in its lane, including canceled ones. */

@@ -1,12 +1,12 @@
 /* Lists the queued jobs of a consumer group, on the leader. The state has only those that were returned, so the others are read. */
 
+import { scan } from "../delivery/job-scan.ts";
 import type { LedGroups } from "../delivery/led-groups.ts";
 import type { Job, SearchedJobs } from "../groups/jobs/job.ts";
 import { isCanceled, isUndelivered } from "../groups/jobs/progress.ts";
 import type { Lane } from "../groups/lane.ts";
 import { WAITING } from "../groups/open-record.ts";
 import type { GroupState } from "../groups/state.ts";
-import { scan } from "./scan.ts";
 import { openJob, unfinishedJob } from "./status.ts";
 
 /** It takes one scan, so it can end before it has found `limit` jobs. @throws STORE_CORRUPT */

@@ -1,13 +1,13 @@
 /* Finds the oldest job of a consumer group that could start, on the leader. */
 import { hasReason } from "../../base/errors.ts";
 import { ORDER_TOTAL } from "../definitions/settings.ts";
+import { RECORDS_MAX, ScanPacer, scan } from "../delivery/job-scan.ts";
 import type { LedGroups } from "../delivery/led-groups.ts";
 import { isCanceled, isUndelivered } from "../groups/jobs/progress.ts";
 import { type Lane, TOTAL_LANE } from "../groups/lane.ts";
 import { isFollower, WAITING } from "../groups/open-record.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { Group } from "../groups/table.ts";
-import { RECORDS_MAX, ScanPacer, scan } from "./scan.ts";
 
 /** Each job from the position to `end` is canceled or rescheduled, or waits for an earlier one of its lane. */
 interface Searched {

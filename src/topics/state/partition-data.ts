@@ -19,7 +19,6 @@ import {
 import { PartsWriter, writeParts } from "../../base/parts-writer.ts";
 import { needsKeyIndex, TOPIC_SETTING_TABLE, type TopicSettings } from "../definitions/settings.ts";
 import { ERASURE, type Erasure, NO_ERASURE } from "../delays/erasure.ts";
-import { OffsetRanges } from "../delays/offset-ranges.ts";
 import { DelayTable } from "../delays/table.ts";
 import { RecentRequests } from "../groups/jobs/commands.ts";
 import { KafkaOffsetTable } from "../groups/kafka-offsets.ts";
@@ -29,6 +28,7 @@ import { ScopedTokens } from "../producers/fencing.ts";
 import { KafkaProducerTable } from "../producers/kafka-producers.ts";
 import { ProducerTable } from "../producers/producers.ts";
 import { RecordIdTable } from "../producers/record-ids.ts";
+import { OffsetRanges } from "../records/offset-ranges.ts";
 import { ScheduleTable } from "../schedules/table.ts";
 import { DecisionTable } from "../transactions/decisions.ts";
 import { StagedEffects } from "../transactions/staged.ts";

@@ -9,7 +9,6 @@ import {
   type TopicSettings,
 } from "../definitions/settings.ts";
 import { type Erasure, erasureAfter } from "../delays/erasure.ts";
-import type { OffsetRanges } from "../delays/offset-ranges.ts";
 import { type DelayTable, TOO_MANY_DELAYED, WAITING_RECORDS_MAX } from "../delays/table.ts";
 import type { GroupCommand } from "../groups/commands.ts";
 import type { JobEffects, RecentRequests } from "../groups/jobs/commands.ts";
@@ -24,6 +23,7 @@ import type { RecordIdTable } from "../producers/record-ids.ts";
 import { forEachAppended } from "../records/annotations.ts";
 import type { DeduplicationStatus, DuplicateRecord, ProducerBatch } from "../records/appends.ts";
 import type { KeyHash } from "../records/key-hash.ts";
+import type { OffsetRanges } from "../records/offset-ranges.ts";
 import type { ScheduleOutcome, ScheduleTable } from "../schedules/table.ts";
 import type { DecisionTable } from "../transactions/decisions.ts";
 import type { StagedEffects } from "../transactions/staged.ts";

@@ -1,9 +1,9 @@
 /* Transactions commit in any order, so their delays and IDs arrive after those of later records. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { OffsetRanges, RANGES_MAX } from "../../../src/topics/delays/offset-ranges.ts";
 import { DelayTable } from "../../../src/topics/delays/table.ts";
 import { RECORD_IDS_MAX, RecordIdTable } from "../../../src/topics/producers/record-ids.ts";
+import { OffsetRanges, RANGES_MAX } from "../../../src/topics/records/offset-ranges.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 
 const idOf = (offset: number) => {

@@ -3,11 +3,11 @@ import { elementAt, hasReason } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import { Serial } from "../../base/serial.ts";
 import { MIB } from "../../base/units.ts";
-import { jobLanes, SKIPPED } from "../delivery/lane-reader.ts";
-import type { LedGroups } from "../delivery/led-groups.ts";
 import type { Lane } from "../groups/lane.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { Group } from "../groups/table.ts";
+import { jobLanes, SKIPPED } from "./lane-reader.ts";
+import type { LedGroups } from "./led-groups.ts";
 
 /** The limits of one scan. */
 export const RECORDS_MAX = 10_000;

@@ -3,10 +3,10 @@
  * they count as jobs until they have been read. Deliveries pass them by themselves.
  */
 import { pause } from "../../base/pause.ts";
-import type { LedGroups } from "../delivery/led-groups.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { Group } from "../groups/table.ts";
-import { RECORDS_MAX, ScanPacer, scan } from "./scan.ts";
+import { RECORDS_MAX, ScanPacer, scan } from "./job-scan.ts";
+import type { LedGroups } from "./led-groups.ts";
 
 const pacers = new WeakMap<GroupState, ScanPacer>();
 
