@@ -13,7 +13,7 @@ import (
 const erasureCallTime = 10 * time.Minute
 
 // Erase makes [Topic.DeleteKeys] erase the records now, and wait until no replica has them in any file, or its context
-// ends. This needs the permission manage. In a topic that keeps the history of deleted keys, it fails with
+// ends. This needs the permission delete on the whole topic. In a topic that keeps the history of deleted keys, it fails with
 // [ReasonErasureOff].
 func Erase() ReadOption {
 	return readOption(func(r *reading) *Error {

@@ -13,7 +13,7 @@ from ._partitions import Layout, partition_name
 from ._producer import Producer
 from ._reasons import NEEDS_SMALLER_BATCH
 from ._records import NewRecord, encode_batch
-from ._selection import Selection
+from ._selection import OMITTED, Selection
 from ._tasks import gather
 from ._transport import Transport
 
@@ -40,12 +40,12 @@ class KeyDeletion:
         self,
         transport: Transport,
         topic: str,
-        key: Data | None,
-        key_prefix: Data | None,
+        key: Data,
+        key_prefix: Data,
         erase: bool,
         erase_timeout: Duration | None,
     ) -> None:
-        if key is None and key_prefix is None:
+        if key is OMITTED and key_prefix is OMITTED:
             raise TypeError("pass either key or key_prefix")
         self._selection = Selection(topic, key, key_prefix, None)
         self._erases = to_flag(erase, "erase")

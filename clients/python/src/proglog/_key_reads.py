@@ -9,7 +9,7 @@ from ._gen.record_pb2 import READ_CONSISTENCY_LINEARIZABLE
 from ._keys import Keys
 from ._partitions import Layout, call_partition, partition_name
 from ._records import Record
-from ._selection import CONSUME, Selection
+from ._selection import CONSUME, OMITTED, Selection
 from ._tasks import gather
 from ._transport import Transport
 
@@ -85,7 +85,7 @@ class ServerReads:
         self, source: Source, key: bytes, start: int
     ) -> tuple[list[Record], KeyState]:
         """Read the records of a key in one partition, from an offset on."""
-        selection = Selection(source.topic, key, None, None)
+        selection = Selection(source.topic, key, OMITTED, None)
         request = selection.request(
             source.topic,
             0,

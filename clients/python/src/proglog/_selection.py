@@ -11,18 +11,19 @@ from ._partitions import Layout, has_grown
 
 CONSUME = "LogService/Consume"
 
+OMITTED: Any = sentinel("OMITTED")
+"""The default of a filter. None is refused, so that a missing value does not select all keys."""
+
 type Consume = Callable[[ConsumeRequest], Awaitable[ConsumeResponse]]
 
 
 class Selection:
-    def __init__(
-        self, topic: str, key: Data | None, key_prefix: Data | None, partition: int | None
-    ) -> None:
-        if key is not None and key_prefix is not None:
+    def __init__(self, topic: str, key: Data, key_prefix: Data, partition: int | None) -> None:
+        if key is not OMITTED and key_prefix is not OMITTED:
             raise TypeError("pass either key or key_prefix, not both")
         self.topic = topic
-        self.key = b"" if key is None else to_key(key)
-        self.is_prefix = key_prefix is not None
+        self.key = b"" if key is OMITTED else to_key(key)
+        self.is_prefix = key_prefix is not OMITTED
         if self.is_prefix:
             self.key = to_key(key_prefix, "key_prefix")
         self.partition = to_partition(partition)

@@ -44,7 +44,7 @@ from ._records import (
 )
 from ._scheduler import Scheduler
 from ._schedules import ScheduleInfo, delete_schedule, list_schedules
-from ._selection import Selection
+from ._selection import OMITTED, Selection
 from ._staging import Staging, conflict_backoff
 from ._sync_group import Group
 from ._tasks import Threads, wait_for_end
@@ -408,8 +408,8 @@ class Topic[V = Any](TopicHandle[V]):
         start: Start = "start",
         *,
         until: int | datetime | None = None,
-        key: Data | None = None,
-        key_prefix: Data | None = None,
+        key: Data = OMITTED,
+        key_prefix: Data = OMITTED,
         partition: int | None = None,
         follow: bool = False,
         on_caught_up: Callable[[], object] | None = None,
@@ -421,7 +421,7 @@ class Topic[V = Any](TopicHandle[V]):
                 of a record. It is resolved when the iteration begins.
             until: Ends the read before this offset, or before the first record that was appended
                 at or after this time. It cannot be combined with `follow`.
-            key: Reads only the records with this key.
+            key: Reads only the records with this key. To read all, omit it: None is refused.
             key_prefix: Reads only the records whose key begins with this.
             partition: Reads only this partition. By default, all are merged by append time.
             follow: Keeps waiting for new records, instead of stopping at the present end.
@@ -441,8 +441,8 @@ class Topic[V = Any](TopicHandle[V]):
         start: Start = "start",
         *,
         until: int | datetime | None = None,
-        key: Data | None = None,
-        key_prefix: Data | None = None,
+        key: Data = OMITTED,
+        key_prefix: Data = OMITTED,
         partition: int | None = None,
         follow: bool = False,
     ) -> BatchReader[V]:
@@ -458,8 +458,8 @@ class Topic[V = Any](TopicHandle[V]):
     def read_page(
         self,
         *,
-        key: Data | None = None,
-        key_prefix: Data | None = None,
+        key: Data = OMITTED,
+        key_prefix: Data = OMITTED,
         before: str | int | None = None,
         limit: int = 100,
         partition: int | None = None,
@@ -480,7 +480,7 @@ class Topic[V = Any](TopicHandle[V]):
     def list_keys(
         self,
         *,
-        key_prefix: Data | None = None,
+        key_prefix: Data = OMITTED,
         omit_values: bool = False,
         partition: int | None = None,
         limit: int | None = None,
@@ -497,15 +497,15 @@ class Topic[V = Any](TopicHandle[V]):
             limit: Lists one page of 1 to 1,000 keys, and sets `next_page_token`.
             page_token: Continues a list with the same prefix and partition, as of the same cursor.
         """
-        selection = Selection(self.name, None, key_prefix, partition)
+        selection = Selection(self.name, OMITTED, key_prefix, partition)
         listing = Listing(self._client.transport, selection, omit_values, limit, page_token)
         return KeyList(self, listing, self._client.call(listing.open()).result())
 
     def delete_keys(
         self,
         *,
-        key: Data | None = None,
-        key_prefix: Data | None = None,
+        key: Data = OMITTED,
+        key_prefix: Data = OMITTED,
         erase: bool = False,
         erase_timeout: Duration | None = None,
     ) -> DeletedKeys:
@@ -515,8 +515,8 @@ class Topic[V = Any](TopicHandle[V]):
 
         Args:
             erase: Erases the records now, and waits until no replica has them in any file. This
-                needs the permission `manage`. In a topic that keeps the history of deleted keys,
-                it fails with ERASURE_OFF.
+                needs the permission `delete` on the whole topic. In a topic that keeps the history
+                of deleted keys, it fails with ERASURE_OFF.
             erase_timeout: Limits that wait. The erasure continues after it.
         """
         transport = self._client.transport

@@ -53,7 +53,7 @@ from ._records import (
 )
 from ._scheduler import Scheduler
 from ._schedules import ScheduleInfo, delete_schedule, list_schedules
-from ._selection import Selection
+from ._selection import OMITTED, Selection
 from ._staging import Staging, conflict_backoff
 from ._tasks import Threads, event_of
 from ._transaction import Transaction, check_finished
@@ -410,8 +410,8 @@ class Topic[V = Any](TopicHandle[V]):
         start: Start = "start",
         *,
         until: int | datetime | None = None,
-        key: Data | None = None,
-        key_prefix: Data | None = None,
+        key: Data = OMITTED,
+        key_prefix: Data = OMITTED,
         partition: int | None = None,
         follow: bool = False,
         on_caught_up: Callable[[], object] | None = None,
@@ -429,8 +429,8 @@ class Topic[V = Any](TopicHandle[V]):
         start: Start = "start",
         *,
         until: int | datetime | None = None,
-        key: Data | None = None,
-        key_prefix: Data | None = None,
+        key: Data = OMITTED,
+        key_prefix: Data = OMITTED,
         partition: int | None = None,
         follow: bool = False,
     ) -> BatchReader[V]:
@@ -442,8 +442,8 @@ class Topic[V = Any](TopicHandle[V]):
     async def read_page(
         self,
         *,
-        key: Data | None = None,
-        key_prefix: Data | None = None,
+        key: Data = OMITTED,
+        key_prefix: Data = OMITTED,
         before: str | int | None = None,
         limit: int = 100,
         partition: int | None = None,
@@ -458,22 +458,22 @@ class Topic[V = Any](TopicHandle[V]):
     async def list_keys(
         self,
         *,
-        key_prefix: Data | None = None,
+        key_prefix: Data = OMITTED,
         omit_values: bool = False,
         partition: int | None = None,
         limit: int | None = None,
         page_token: str | None = None,
     ) -> KeyList[V]:
         """List the latest record of each key that is not deleted, most recent first."""
-        selection = Selection(self.name, None, key_prefix, partition)
+        selection = Selection(self.name, OMITTED, key_prefix, partition)
         listing = Listing(self._client.transport, selection, omit_values, limit, page_token)
         return KeyList(self, listing, await self._client.call_async(listing.open()))
 
     async def delete_keys(
         self,
         *,
-        key: Data | None = None,
-        key_prefix: Data | None = None,
+        key: Data = OMITTED,
+        key_prefix: Data = OMITTED,
         erase: bool = False,
         erase_timeout: Duration | None = None,
     ) -> DeletedKeys:

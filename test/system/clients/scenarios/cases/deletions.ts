@@ -72,6 +72,19 @@ export const DELETIONS: readonly Scenario[] = [
     ],
   },
   {
+    name: "a read with a filter that is missing or empty fails instead of returning all keys",
+    steps: [
+      { given: named("ann/a", "ben/a") },
+      ...["read", "readPage", "listKeys"].flatMap((op) =>
+        [
+          { isFilterMissing: true },
+          { keyPrefix: "" },
+          ...(op === "listKeys" ? [] : [{ key: "" }]),
+        ].map((fields) => ({ op, ...fields, error: { kind: "argument" } })),
+      ),
+    ],
+  },
+  {
     name: "an appended tombstone reaches the partitions that have its key, and no others",
     topic: BY_CLIENT,
     steps: [
