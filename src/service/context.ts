@@ -8,7 +8,6 @@ import { KIB } from "../base/units.ts";
 import type { PartitionAddress } from "../cluster/cluster-view.ts";
 import type { ReadWaiter } from "../topics/records/read-waiter.ts";
 import type { CallerMeter } from "./access/caller-meter.ts";
-import type { DeletionAudit } from "./access/deletion-audit.ts";
 import type { FairTurns } from "./access/fair-turns.ts";
 import { UNDECIDED } from "./access/request-access.ts";
 import type { DeletedKeys, Resource } from "./access/rules.ts";
@@ -148,6 +147,13 @@ export interface Change {
   readonly validateOnly?: boolean | undefined;
 }
 
+/** What the audit log records of a deletion. */
+export interface Deletion {
+  readonly deed: "Deleted keys" | "Made streams expire";
+  readonly topic: string;
+  readonly keyCount: number;
+}
+
 /** Authenticates and authorizes requests, and schedules the appends of different callers. */
 export interface Guard {
   /** Decides whether the caller may use the entrance. @throws a refusal, at once or through the promise */
@@ -164,10 +170,11 @@ export interface Guard {
   allowDeletion(context: RequestContext, topic: string, deleted: DeletedKeys): void;
   /** False if servers prove their membership, and this connection has not. */
   mayBeServer(connection: Connection): boolean;
+  /** Logs a deletion when `writing` has ended, unless that is known to have changed nothing. */
+  deletes(context: RequestContext, deletion: Deletion, writing: Promise<unknown>): void;
   /** Logs a refusal that was decided elsewhere. */
   refused(context: RequestContext, error: ProglogError): void;
   readonly turns: FairTurns;
-  readonly deletions: DeletionAudit;
 }
 
 /** A response of this size is covered by the limit on the number of calls. */

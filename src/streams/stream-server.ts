@@ -160,7 +160,8 @@ export class StreamServer {
     const { guard } = call.server;
     if (expires) guard?.allow(call, deletionResource(place));
     const creating = this.#writer.create(place, wanted, await call.readBody(), call);
-    if (expires) guard?.deletions.note("Made streams expire", place.topic, 1, creating, call);
+    const expiry = { deed: "Made streams expire", topic: place.topic, keyCount: 1 } as const;
+    if (expires) guard?.deletes(call, expiry, creating);
     const written = await creating;
     const fields = {
       "content-type": written.known.state?.type ?? wanted.type,

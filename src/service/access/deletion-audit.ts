@@ -1,7 +1,7 @@
 import { onAbort } from "../../base/abortable.ts";
 import type { Clock, Logger } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
-import type { RequestContext } from "../context.ts";
+import type { Deletion, RequestContext } from "../context.ts";
 import { fieldsOf } from "./audit-log.ts";
 
 /** A caller's first deletion in a topic is logged at once. Its further ones within this time share one entry. */
@@ -10,12 +10,8 @@ const PERIOD_MS = 60_000;
 /** Beyond this many tallies in a period, further end users share one for each topic, because anybody may be able to sign up. */
 const TALLIES_MAX = 100;
 
-type Deed = "Deleted keys" | "Made streams expire";
-
-interface Tally {
-  readonly deed: Deed;
+interface Tally extends Deletion {
   readonly caller: string;
-  readonly topic: string;
   /** The keys that no entry has counted yet. */
   keyCount: number;
 }
@@ -31,15 +27,9 @@ export class DeletionAudit {
     this.#clock = clock;
   }
 
-  /** Logs a write when it has ended, unless it is known to have changed nothing. */
-  note(
-    deed: Deed,
-    topic: string,
-    keyCount: number,
-    writing: Promise<unknown>,
-    context: RequestContext,
-  ): void {
-    const add = (outcome: string) => this.#add(deed, topic, keyCount, outcome, context);
+  /** See `Guard.deletes`. */
+  note(context: RequestContext, deletion: Deletion, writing: Promise<unknown>): void {
+    const add = (outcome: string) => this.#add(context, deletion, outcome);
     writing.then(
       () => add("done"),
       (thrown: unknown) => {
@@ -49,7 +39,7 @@ export class DeletionAudit {
     );
   }
 
-  #add(deed: Deed, topic: string, keyCount: number, outcome: string, context: RequestContext) {
+  #add(context: RequestContext, { deed, topic, keyCount }: Deletion, outcome: string): void {
     const idOf = (caller: string) => `${deed} ${topic} ${caller}`;
     const { access, server, writer = "unknown" } = context;
     const isOneOfMany =

@@ -24,7 +24,7 @@ import { topicOfName } from "../../base/partitions.ts";
 import type { Reason } from "../../base/reasons.ts";
 import { checkTopicName, PARTITION_NAME_LENGTH } from "../../topics/definitions/names.ts";
 import { ownerFor } from "../../topics/producers/producer-owners.ts";
-import type { Change, Guard, RequestContext } from "../context.ts";
+import type { Change, Deletion, Guard, RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
 import type { Connection, Origin } from "../origin.ts";
 import { type AuditedRequest, AuditLog } from "./audit-log.ts";
@@ -106,7 +106,7 @@ export class AccessGuard implements Guard {
   /** A Kafka consumer whose heartbeats and commits waited for its records' quota would expire, and read them again. */
   readonly #sessionMeters: CallerMeters;
   readonly turns: FairTurns;
-  readonly deletions: DeletionAudit;
+  readonly #deletions: DeletionAudit;
   readonly #authenticated: AuthenticatedConnections;
   /** Connections that have carried a call between servers. */
   readonly #ofPeers = new WeakSet<Connection>();
@@ -122,7 +122,7 @@ export class AccessGuard implements Guard {
     this.#publicMeters = new CallerMeters(clock);
     this.#sessionMeters = new CallerMeters(clock);
     this.turns = new FairTurns(clock);
-    this.deletions = new DeletionAudit(logger, clock);
+    this.#deletions = new DeletionAudit(logger, clock);
   }
 
   enter(context: RequestContext): Promise<void> | undefined {
@@ -212,7 +212,11 @@ export class AccessGuard implements Guard {
     if (needs?.needs === "peer") return;
     if (caller === undefined) this.#refuse(context, undecided(context.method));
     if (mayDoOnAll(caller, "delete", topic)) return;
-    const names = deleted(context);
+    const { origin, server, usesStreamRecords } = context;
+    // Servers that do not authenticate each other forward the writes to HTTP streams like this, after they have authorized them.
+    if (usesStreamRecords && origin.isForwarded && !this.#trust.refusalOf(origin.connection))
+      return;
+    const names = deleted(server.limits, usesStreamRecords);
     if (names.length === 0) return;
     const refusal = refusalOfUse(caller, "delete", topic, { names });
     if (refusal !== undefined) this.#refuse(context, refusal);
@@ -225,6 +229,10 @@ export class AccessGuard implements Guard {
         ? undecided(context.method)
         : refusalFor(caller, needs, resource, use);
     if (refusal !== undefined) this.#refuse(context, refusal);
+  }
+
+  deletes(context: RequestContext, deletion: Deletion, writing: Promise<unknown>): void {
+    this.#deletions.note(context, deletion, writing);
   }
 
   refused(context: RequestContext, error: ProglogError): void {

@@ -1,5 +1,4 @@
 import type { NarrowAction, WideAction } from "../../access/grants.ts";
-import type { RequestContext } from "../context.ts";
 import type { RequestLimits } from "../limits.ts";
 import type { TopicUse } from "./topic-use.ts";
 
@@ -14,9 +13,10 @@ interface TopicsResource {
 
 /**
  * Returns the keys that a request deletes, as in `TopicUse.deleted`. It is called only if the caller may not delete all keys.
+ * @param isImport the request may write the states of HTTP streams
  * @throws why the request is invalid
  */
-export type DeletedKeys = (context: RequestContext) => readonly string[];
+export type DeletedKeys = (limits: RequestLimits, isImport: boolean) => readonly string[];
 
 export interface TopicClaim {
   readonly topic: string;

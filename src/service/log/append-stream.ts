@@ -55,7 +55,7 @@ export function allowBatch(batch: AppendRequest, context: RequestContext): void 
   const { guard, limits } = context.server;
   const { narrowUse, resource } = context.access;
   if (narrowUse !== undefined) guard?.allowPart(context, useOfBatch(batch, limits));
-  else guard?.allowDeletion(context, resource?.topic ?? "", () => deletedByBatch(batch, context));
+  else guard?.allowDeletion(context, resource?.topic ?? "", deletedByBatch(batch));
 }
 
 /** A batch whose acknowledgement has not been returned yet. */

@@ -14,8 +14,8 @@ import {
 } from "../../topics/records/record.ts";
 import type { Acknowledgement, ProduceBatch } from "../../topics/topics.ts";
 import type { CallerMeter } from "../access/caller-meter.ts";
+import type { DeletedKeys } from "../access/rules.ts";
 import { ANY_PART, type TopicUse } from "../access/topic-use.ts";
-import type { RequestContext } from "../context.ts";
 import { NUMBER_BYTES, OBJECT_BYTES, type RequestLimits, UNCHANGED_KEYS_MAX } from "../limits.ts";
 import { type Operation, operation, TO_LEADER, type TopicRequest, withUse } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
@@ -62,7 +62,7 @@ export const APPEND: Operation<AppendRequest, Acknowledgement> = {
     kind: "topic",
     topic: request.topic,
     use: (limits) => useOfBatch(request, limits),
-    deleted: (context) => deletedByBatch(request, context),
+    deleted: deletedByBatch(request),
   }),
   partitionOf: partitionOfBatch,
   informsProducers: true,
@@ -89,10 +89,12 @@ export function useOfBatch(request: AppendRequest, limits: RequestLimits): Topic
   return useOfCheckedBatch(request);
 }
 
-/** See `DeletedKeys`. It refuses the same batches as {@link useOfBatch}. */
-export function deletedByBatch(request: AppendRequest, context: RequestContext): readonly string[] {
-  checkOnce(request, context.server.limits);
-  return keysToAuthorize(request, context);
+/** The result refuses the same batches as {@link useOfBatch}. */
+export function deletedByBatch(request: AppendRequest): DeletedKeys {
+  return (limits, isImport) => {
+    checkOnce(request, limits);
+    return keysToAuthorize(request, isImport);
+  };
 }
 
 /** As {@link checkAppend}, but it does not repeat the work for a batch that was checked when it was authorized. */

@@ -29,14 +29,9 @@ export function deletedKeysOf({ mayHaveTombstones, records }: CheckedBatch): str
 }
 
 /** The keys on which a batch needs `delete`. An import can write the state of any stream, and so make it expire. */
-export function keysToAuthorize(batch: CheckedBatch, context: RequestContext): readonly string[] {
-  if (!context.usesStreamRecords || findStreamRecords(batch.records) === undefined)
-    return deletedKeysOf(batch);
-  // Servers that do not authenticate each other forward the writes to HTTP streams like this, after they have authorized them.
-  const { origin, server } = context;
-  return origin.isForwarded && server.guard?.mayBeServer(origin.connection)
-    ? []
-    : WHOLE_TOPIC.names;
+export function keysToAuthorize(batch: CheckedBatch, isImport: boolean): readonly string[] {
+  const hasStates = isImport && findStreamRecords(batch.records) !== undefined;
+  return hasStates ? WHOLE_TOPIC.names : deletedKeysOf(batch);
 }
 
 /** Logs the deletions of a batch when `appending` has ended. @param name of a topic or a partition */
@@ -49,6 +44,10 @@ export function auditDeletions(
   if (batch.mayHaveTombstones === false) return;
   const keys = deletedKeysOf(batch).filter((key) => key && !key.startsWith(STREAM_STATE_PREFIX));
   if (keys.length === 0) return;
-  const topic = topicOfName(name);
-  context.server.guard?.deletions.note("Deleted keys", topic, keys.length, appending, context);
+  const deletion = {
+    deed: "Deleted keys",
+    topic: topicOfName(name),
+    keyCount: keys.length,
+  } as const;
+  context.server.guard?.deletes(context, deletion, appending);
 }

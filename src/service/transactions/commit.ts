@@ -61,7 +61,7 @@ export const COMMIT: Operation<CommitRequest, CommitResult> = {
         (append): TopicClaim => ({
           topic: append.topic,
           action: "produce",
-          deleted: (context) => deletedByBatch(append, context),
+          deleted: deletedByBatch(append),
         }),
       ),
       ...conditions.map(

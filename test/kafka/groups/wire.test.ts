@@ -20,6 +20,7 @@ import {
   OFFSET_DELETE,
   OFFSET_FETCH,
 } from "../../../src/kafka/gen/messages.ts";
+import { Provider, writeIssuers } from "../../access/issuers.ts";
 import { eventually } from "../../support/eventually.ts";
 import { LocalServer, makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 import { createTopic } from "../support/admin.ts";
@@ -28,8 +29,8 @@ import { commit, committed, heartbeat, join, joinAlone } from "../support/groups
 import { startKafka } from "../support/server.ts";
 import { WireClient } from "../support/wire-client.ts";
 
-async function start(t: TestContext) {
-  const started = await startKafka(t);
+async function start(t: TestContext, flags?: Parameters<typeof startKafka>[1]) {
+  const started = await startKafka(t, flags);
   const client = await started.connect(started.admin);
   await createTopic(client, "orders", { numPartitions: 2 });
   await createTopic(client, "refunds");
@@ -208,11 +209,14 @@ test("a caller can neither disturb nor inspect a group of other topics", async (
 });
 
 test("heartbeats fail when the member's grant is revoked", async (t) => {
-  const { call, connect, token } = await start(t);
-  await token("closes-the-server");
+  const provider = new Provider("login");
+  const { call, connect } = await start(t, (dir) =>
+    writeIssuers(dir, provider.table(provider.writeKeys(dir))),
+  );
+  const name = "jwt@login:billing";
   const grants = ["orders", "refunds"].map((topic) => ({ actions: ["ACTION_CONSUME"], topic }));
-  await call("AccessService/GrantAccess", { name: "anonymous", grants });
-  const client = await connect();
+  await call("AccessService/GrantAccess", { name, grants });
+  const client = await connect(await provider.user("billing"));
   const classic = await joinAlone(client, "classic", ["orders"]);
   const member = { groupId: "consumer", memberId: "a" };
   const request = { ...member, rebalanceTimeoutMs: 1_000, subscribedTopicNames: ["orders"] };
@@ -222,7 +226,7 @@ test("heartbeats fail when the member's grant is revoked", async (t) => {
     (await client.call(CONSUMER_GROUP_HEARTBEAT, { ...member, memberEpoch })).errorCode,
   ];
   assert.deepEqual(await beat(), [0, 0]);
-  await call("AccessService/RevokeAccess", { name: "anonymous", grants: grants.slice(0, 1) });
+  await call("AccessService/RevokeAccess", { name, grants: grants.slice(0, 1) });
   assert.deepEqual(await beat(), Array(2).fill(CODES.GROUP_AUTHORIZATION_FAILED));
 });
 

@@ -72,9 +72,8 @@ const refuse = () => {
 
 const guardOf = (enter: Guard["enter"]): Guard => {
   const turns = new FairTurns(new SimClock());
-  const deletions = {} as Guard["deletions"];
   const allowances = { allow() {}, allowPart() {}, allowDeletion() {}, mayBeServer: () => true };
-  return { ...allowances, enter, refused() {}, turns, deletions };
+  return { ...allowances, enter, refused() {}, deletes() {}, turns };
 };
 
 for (const { name, fast } of WAYS) {

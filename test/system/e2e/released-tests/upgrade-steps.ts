@@ -15,7 +15,14 @@ interface UpgradeStep {
   readonly upgradeNote: string;
 }
 
-export const UPGRADE_STEPS: readonly UpgradeStep[] = [];
+export const UPGRADE_STEPS: readonly UpgradeStep[] = [
+  {
+    file: "test/system/clients/scenarios/cases/deletions.ts",
+    from: 'actions: ["produce"]',
+    to: 'actions: ["produce", "delete"]',
+    upgradeNote: "Erasing needs the action `delete`.",
+  },
+];
 
 /** @param dir has files of the previous release */
 export function applyUpgradeSteps(dir: string): void {

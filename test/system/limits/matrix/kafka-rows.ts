@@ -18,7 +18,7 @@ import type { Scene } from "./scene.ts";
 
 /* Most requests cost the most if each of their items fails, so their rows name topics or groups that do not exist. */
 
-/** The topic of {@link wide}. End users may consume topics with this prefix. */
+/** The topic of {@link wide}. */
 export const WIDE = "kafka-wide";
 
 /** Leaves room for the other items and fields of a request. */
