@@ -1,6 +1,5 @@
 /* The leader copies the records of the jobs that a trim is going to spare. `table.ts` lists the steps. */
-import { varintSize } from "../../base/bytes.ts";
-import { hasReason } from "../../base/errors.ts";
+import { elementAt, hasReason } from "../../base/errors.ts";
 import { KIB, MIB } from "../../base/units.ts";
 import type { Replica } from "../../raft/replica.ts";
 import { ENVELOPE_BYTES_MAX } from "../../storage/frame.ts";
@@ -24,9 +23,11 @@ const RUN_BYTES_MAX = 64 * KIB;
 const ENTRY_BYTES = 256 * KIB;
 const PASS_BYTES = 64 * MIB;
 
-/** The same for a full disk, whose journal accepts only small entries: see `Replica`. A larger record holds retention. */
-const SMALL_ENTRY_BYTES = 3_840;
-const SMALL_PASS_BYTES = MIB;
+/** On a full disk, the copies of a pass stay in memory until it is known that they free space. */
+const FULL_PASS_BYTES = 8 * MIB;
+
+/** A pass of this size needs no headroom, because it may use the journal's reserve, as its trim does: see `Replica`. */
+const RESERVE_PASS_BYTES = 3 * KIB;
 
 /** The memory that is accounted for a proposal, in addition to its copies. */
 const PROPOSAL_BYTES = 512;
@@ -37,6 +38,13 @@ type Raft = Replica<CommandOutcome, ProposedCommand>;
 interface Holder extends Needing {
   readonly group: string;
   readonly seekCount: number;
+}
+
+/** The copies of one command. Without them, the trim must end at `place`. */
+interface Entry {
+  readonly place: number;
+  readonly copies: Uint8Array[];
+  bytes: number;
 }
 
 /** Why the record of a job cannot be copied. */
@@ -92,9 +100,8 @@ class Pass implements KeepingTrim {
   readonly #seenOffset: number;
   readonly #holders: readonly Holder[];
   readonly #isDiskFull: boolean;
-  /** The copies that are not proposed yet. */
-  readonly #copies: Uint8Array[] = [];
-  #pendingBytes = 0;
+  /** Those that are not proposed yet. */
+  readonly #entries: Entry[] = [];
   #passBytes = 0;
   /** The run that the next copy continues. */
   #run: { lastOffset: number; count: number; bytes: number } | undefined;
@@ -163,7 +170,7 @@ class Pass implements KeepingTrim {
       if (this.stop !== undefined) break;
     }
     if (this.stop === undefined) await this.#copyRecords(next, this.beforeOffset);
-    await (this.#isDiskFull ? this.#flushOnFullDisk() : this.#flush());
+    await this.#flush();
   }
 
   /** Whether the trim removes anything but the copies of unfinished jobs. Otherwise an idle topic would repeat them for ever. */
@@ -191,7 +198,7 @@ class Pass implements KeepingTrim {
     for await (const job of findUnfinished(this.#groups, this.#holders, from, end)) {
       const stop = kept.runs.length >= RUNS_MAX ? "too-many" : await this.#stopFor(job);
       if (stop !== undefined) this.#stopAt(job.offset, stop);
-      else if ("bytes" in job) await this.#add(job);
+      else if ("bytes" in job) await this.#add(job, job.offset);
       if (this.stop !== undefined) return;
     }
   }
@@ -206,7 +213,7 @@ class Pass implements KeepingTrim {
       if (stop !== undefined) return this.#stopAt(copyOffset, stop);
       if ("bytes" in job) jobs.push(job);
     }
-    for (const job of jobs) await this.#add(job);
+    for (const job of jobs) await this.#add(job, copyOffset);
   }
 
   async #stopFor(job: StoredRecord | Corrupt): Promise<KeepingTrim["stop"]> {
@@ -215,9 +222,10 @@ class Pass implements KeepingTrim {
     const { bytes, offset } = job;
     const copyBytes = bytes.length + KEPT_OVERHEAD_BYTES;
     if (copyBytes + ENVELOPE_BYTES_MAX > RECORD_BYTES_MAX) return "too-large";
-    if (this.#isDiskFull && (copyBytes > SMALL_ENTRY_BYTES || this.#passBytes > SMALL_PASS_BYTES))
-      return "disk-full";
-    if (this.#passBytes > PASS_BYTES) return "paused";
+    const passBytes = this.#passBytes + copyBytes;
+    const needsHeadroom = this.#isDiskFull && passBytes > RESERVE_PASS_BYTES;
+    if (needsHeadroom && this.#raft.refusal(false, passBytes)) return "disk-full";
+    if (this.#passBytes > (this.#isDiskFull ? FULL_PASS_BYTES : PASS_BYTES)) return "paused";
     if (!erasesKeys(replica.state) && replica.state.keyErasure.endOffset === 0) return undefined;
     // Retention would remove the tombstone before the copy, and nothing would erase that when the job ends.
     const own: FoundCopy = { originalOffset: offset, start: 0 };
@@ -226,48 +234,50 @@ class Pass implements KeepingTrim {
     return (await isKeyDeleted(replica, key, own.originalOffset)) ? "key-deleted" : undefined;
   }
 
-  async #add(job: StoredRecord): Promise<void> {
+  /** @param place the offset of the record, or of the first copy of its old run */
+  async #add(job: StoredRecord, place: number): Promise<void> {
     let run = this.#run;
     if (run === undefined || run.count >= RUN_COPIES_MAX || run.bytes >= RUN_BYTES_MAX) {
-      // An append between two entries would divide a run.
-      if (this.#pendingBytes >= ENTRY_BYTES && !this.#isDiskFull) await this.#flush();
       run = { lastOffset: job.offset, count: 0, bytes: 0 };
+      // An append between two entries would divide a run.
+      if ((this.#entries.at(-1)?.bytes ?? ENTRY_BYTES) >= ENTRY_BYTES) {
+        if (!this.#isDiskFull) await this.#flush();
+        this.#entries.push({ place, copies: [], bytes: PROPOSAL_BYTES });
+      }
     }
     const copy = keptCopyOf(job, job.offset - run.lastOffset);
     this.#run = { lastOffset: job.offset, count: run.count + 1, bytes: run.bytes + copy.length };
-    this.#copies.push(copy);
-    this.#pendingBytes += copy.length;
+    const entry = elementAt(this.#entries, this.#entries.length - 1);
+    entry.copies.push(copy);
+    entry.bytes += copy.length;
     this.#passBytes += copy.length;
   }
 
+  /** Proposes the entries that precede the end of the trim. On a full disk, it does so only if the trim deletes a file. */
   async #flush(): Promise<void> {
-    this.#pendingBytes = 0;
-    if (this.#copies.length > 0) await this.#propose(this.#copies.splice(0));
-  }
-
-  /** Uses the disk's reserve, and so copies only if the trim deletes a file. */
-  async #flushOnFullDisk(): Promise<void> {
-    const freesFile = this.#groups.replica
-      .segments()
-      .some(({ nextOffset }) => nextOffset > this.#startOffset && nextOffset <= this.beforeOffset);
-    const copies = this.#copies.splice(0);
-    while (copies.length > 0) {
-      if (!freesFile || !this.#raft.hasSpareReserve) return this.#stopAt(0, "disk-full");
-      let bytes = 0;
-      const count = copies.findIndex(({ length }, at) => {
-        bytes += varintSize(length) + length;
-        return at > 0 && bytes > SMALL_ENTRY_BYTES;
-      });
-      await this.#propose(copies.splice(0, count < 0 ? copies.length : count));
+    const deletes = ({ nextOffset }: { readonly nextOffset: number }) =>
+      nextOffset > this.#startOffset && nextOffset <= this.beforeOffset;
+    for (const entry of this.#entries.splice(0)) {
+      if (entry.place >= this.beforeOffset) return;
+      const isUseful = !this.#isDiskFull || this.#groups.replica.segments().some(deletes);
+      const stop = isUseful ? await this.#propose(entry) : "disk-full";
+      if (stop !== undefined) this.#stopAt(entry.place, stop);
     }
   }
 
-  async #propose(copies: readonly Uint8Array[]): Promise<void> {
-    const bytes = copies.reduce((sum, { length }) => sum + length, PROPOSAL_BYTES);
+  async #propose({ copies, bytes }: Entry): Promise<KeepingTrim["stop"]> {
     const command = { kind: "keep-jobs", seenOffset: this.#seenOffset, copies } as const;
-    const outcome = await this.#raft.propose(command, { bytes, makesRoom: this.#isDiskFull });
-    // An erasure has overtaken the pass. The next round begins again.
-    if (outcome.kind !== "due" || outcome.copies.length === 0) this.#stopAt(0, "paused");
-    else this.#copiesEnd = outcome.firstOffset + copies.length;
+    const makesRoom = this.#passBytes <= RESERVE_PASS_BYTES;
+    const options = { bytes, ...(this.#isDiskFull && { makesRoom, headroomBytes: bytes }) };
+    try {
+      const outcome = await this.#raft.propose(command, options);
+      // An erasure has overtaken the pass.
+      if (outcome.kind !== "due" || outcome.copies.length === 0) return "paused";
+      this.#copiesEnd = outcome.firstOffset + copies.length;
+      return undefined;
+    } catch (error) {
+      if (hasReason(error, "DISK_FULL")) return "disk-full";
+      throw error;
+    }
   }
 }

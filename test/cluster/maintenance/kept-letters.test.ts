@@ -4,10 +4,8 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { backUpTopic } from "../../../src/archive/upload.ts";
 import { AbortSource } from "../../../src/base/abortable.ts";
-import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import type { Node } from "../../../src/cluster/node.ts";
 import type { SimClock } from "../../../src/testing/sim-clock.ts";
-import type { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import type { GroupSettings, TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import { OUTCOME_DEAD_LETTER, OUTCOME_DONE } from "../../../src/topics/groups/commands.ts";
 import type { JobCaller } from "../../../src/topics/groups/jobs/job.ts";
@@ -151,10 +149,6 @@ async function start(t: TestContext, group: GroupSettings = {}, topic: TopicSett
   });
 }
 
-function hasText(fs: SimFileSystem, text: string): boolean {
-  return [...fs.dump().values()].some((bytes) => Buffer.from(bytes).includes(text));
-}
-
 for (const continuesPastDeadLetters of [0, 1]) {
   test(`a dead letter that ${continuesPastDeadLetters ? "does not block" : "blocks"} its key outlasts the finished jobs`, async (t) => {
     const queue = await start(t, { continuesPastDeadLetters });
@@ -279,20 +273,26 @@ test("kept copies do not count towards the size limit", async (t) => {
   assert.deepEqual((await queue.retry()).sort(), letters.sort());
 });
 
-test("retention passes a dead letter on a full disk", async (t) => {
-  const queue = await start(t, {}, { retentionAgeMs: 60_000 });
-  const { fs, clock } = queue.life();
-  await queue.append("ann=bad", "ann=behind", ...many(600, (at) => `${at}=${"x".repeat(400)}`));
-  await queue.work();
-  fs.setCapacity(fs.usedBytes);
-  await clock.advance(10_000);
-  await assert.rejects(queue.append("bob=refused"), { reason: "DISK_FULL" });
-  await clock.advance(70_000);
-  assert.ok(queue.topic.status().firstOffset >= 602);
-  fs.setCapacity(Number.POSITIVE_INFINITY);
-  await clock.advance(10_000);
-  assert.deepEqual(await queue.retry(), ["ann=bad", "ann=behind"]);
-});
+for (const [what, freeBytes, valueBytes] of [
+  ["in its headroom", 60_000, 8_000],
+  ["that has no space at all", 0, 10],
+] as const) {
+  test(`retention passes a dead letter on a full disk ${what}`, async (t) => {
+    const queue = await start(t, {}, { retentionAgeMs: 60_000 });
+    const { fs, clock } = queue.life();
+    const behind = `ann=${"y".repeat(valueBytes)}`;
+    await queue.append("ann=bad", behind, ...many(3_000, (at) => `${at}=${"x".repeat(400)}`));
+    await queue.work();
+    await clock.advance(10_000);
+    fs.setCapacity(fs.usedBytes + freeBytes);
+    await clock.advance(10_000);
+    await assert.rejects(queue.append("bob=refused"), { reason: "DISK_FULL" });
+    await clock.advance(60_000);
+    assert.equal(queue.topic.status().firstOffset, 3_002);
+    await queue.append("bob=accepted");
+    assert.deepEqual((await queue.retry()).sort(), ["ann=bad", behind, "bob=accepted"]);
+  });
+}
 
 test("a restore has the kept jobs, also at a time before their last copies", async (t) => {
   const queue = await start(t);

@@ -17,6 +17,7 @@ import {
   runCommand,
   ServerProcess,
 } from "../../support/child-process/server.ts";
+import { eventually } from "../../support/eventually.ts";
 import { LIMIT_BYTES } from "./matrix/capped-server.ts";
 import { MemoryCap } from "./matrix/memory-cap.ts";
 
@@ -75,7 +76,7 @@ for (const continuePastAside of [true, false]) {
     if (process.env["TEST_TIER"] !== undefined) assert.ok(cap instanceof MemoryCap, `${cap}`);
     if (typeof cap === "string") t.diagnostic(`Without a cap: ${cap}`);
     const options = {
-      flags: ["--memory-limit", "256MiB"],
+      flags: ["--memory-limit", "256MiB", "--retention-interval", "1s"],
       ...(cap instanceof MemoryCap && { cap }),
     };
     let server = await ServerProcess.start(join(dir, "data"), options);
@@ -112,6 +113,13 @@ for (const continuePastAside of [true, false]) {
     await append(server, BATCH, "good");
     assert.equal(await work(server, Outcome.DONE), BATCH + LATER_COUNT - blockedCount);
     report("healthy records");
+    await run(server, "topic", "update", "jobs", "--retention-age", "1s", "--yes");
+    await eventually("retention has passed the dead letters", async () => {
+      const { status } = await server.clients().topics.getTopic({ topic: GROUP.topic });
+      return (status?.firstOffset ?? 0n) >= COUNT + LATER_COUNT + BATCH;
+    });
+    await run(server, "topic", "update", "jobs", "--retention-age", "0");
+    report("retention");
     await run(server, "backup", join(dir, "backup"));
     report("backup");
     assert.equal((await server.clients().groups.retryAside(GROUP)).count, COUNT);
