@@ -21,7 +21,7 @@
  *     name   proglog-time
  *     value  [offset of the original: varint][due time in milliseconds since 1970: varint]
  *
- * A *kept copy* is hidden too, and stands for a job that retention has passed (`../kept/table.ts`). That job may itself be
+ * A *kept copy* is hidden too, and stands for a job that retention has passed (`kept-jobs.ts`). That job may itself be
  * a copy. It exists from feature level 26:
  *
  *     name   proglog-kept

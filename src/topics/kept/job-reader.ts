@@ -2,11 +2,11 @@ import { elementAt } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
 import { KIB, toOffset } from "../../base/units.ts";
 import { type FoundKept, findKept } from "../delays/copies.ts";
+import type { KeptRun } from "../delays/kept-jobs.ts";
 import type { PartitionReader } from "../reading/reader.ts";
 import type { ReadLimits, RecordRun, ScatteredLimits, ScatteredRecords } from "../records/reads.ts";
 import { emptyRun, HIDDEN, select } from "../records/runs.ts";
 import type { PartitionState } from "../state/partition-state.ts";
-import type { KeptRun } from "./table.ts";
 
 /** One read normally gets all copies of a run. */
 const READ_BYTES_MAX = 128 * KIB;

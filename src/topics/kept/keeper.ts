@@ -1,10 +1,11 @@
-/* The leader copies the records of the jobs that a trim is going to spare. `table.ts` lists the steps. */
+/* The leader copies the records of the jobs that a trim is going to spare. `delays/kept-jobs.ts` lists the steps. */
 import { elementAt, hasReason } from "../../base/errors.ts";
 import { KIB, MIB } from "../../base/units.ts";
 import type { Replica } from "../../raft/replica.ts";
 import { ENVELOPE_BYTES_MAX } from "../../storage/frame.ts";
 import { RECORD_BYTES_MAX } from "../../storage/scan.ts";
 import { type FoundCopy, findCopy, KEPT_OVERHEAD_BYTES, keptCopyOf } from "../delays/copies.ts";
+import { type KeptRun, RUNS_MAX } from "../delays/kept-jobs.ts";
 import { isKeyDeleted, keyOf } from "../delivery/deleted-originals.ts";
 import type { LedGroups } from "../delivery/led-groups.ts";
 import { neededFrom } from "../groups/dead-letters/retention.ts";
@@ -12,7 +13,6 @@ import type { StoredRecord } from "../records/reads.ts";
 import type { CommandOf, ProposedCommand } from "../state/commands.ts";
 import { erasesKeys } from "../state/erasure-point.ts";
 import type { CommandOutcome } from "../state/partition-state.ts";
-import { type KeptRun, RUNS_MAX } from "./table.ts";
 import { type Corrupt, findUnfinished, type Needing } from "./unfinished.ts";
 
 /** A run ends after this many copies or bytes, because a read of one job reads its whole run. */

@@ -19,11 +19,11 @@ import {
 import { PartsWriter, writeParts } from "../../base/parts-writer.ts";
 import { needsKeyIndex, TOPIC_SETTING_TABLE, type TopicSettings } from "../definitions/settings.ts";
 import { ERASURE, type Erasure, NO_ERASURE } from "../delays/erasure.ts";
+import { KeptJobs } from "../delays/kept-jobs.ts";
 import { DelayTable } from "../delays/table.ts";
 import { RecentRequests } from "../groups/jobs/commands.ts";
 import { KafkaOffsetTable } from "../groups/kafka-offsets.ts";
 import { GroupTable } from "../groups/table.ts";
-import { KeptJobs } from "../kept/table.ts";
 import { ScopedTokens } from "../producers/fencing.ts";
 import { KafkaProducerTable } from "../producers/kafka-producers.ts";
 import { ProducerTable } from "../producers/producers.ts";

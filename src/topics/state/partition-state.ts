@@ -9,12 +9,12 @@ import {
   type TopicSettings,
 } from "../definitions/settings.ts";
 import { type Erasure, erasureAfter } from "../delays/erasure.ts";
+import type { KeptJobs } from "../delays/kept-jobs.ts";
 import { type DelayTable, TOO_MANY_DELAYED, WAITING_RECORDS_MAX } from "../delays/table.ts";
 import type { GroupCommand } from "../groups/commands.ts";
 import type { JobEffects, RecentRequests } from "../groups/jobs/commands.ts";
 import type { KafkaOffsetTable } from "../groups/kafka-offsets.ts";
 import type { GroupOutcome, GroupTable, LeaderClock } from "../groups/table.ts";
-import type { KeptJobs } from "../kept/table.ts";
 import { latestTimeUs } from "../producers/id-clock.ts";
 import { KafkaProducerTable, refusalOfPlainBatch } from "../producers/kafka-producers.ts";
 import { clientIdOf } from "../producers/producer-owners.ts";

@@ -4,8 +4,10 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { backUpTopic } from "../../../src/archive/upload.ts";
 import { AbortSource } from "../../../src/base/abortable.ts";
+import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import type { Node } from "../../../src/cluster/node.ts";
 import type { SimClock } from "../../../src/testing/sim-clock.ts";
+import type { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import type { GroupSettings, TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import { OUTCOME_DEAD_LETTER, OUTCOME_DONE } from "../../../src/topics/groups/commands.ts";
 import type { JobCaller } from "../../../src/topics/groups/jobs/job.ts";
@@ -147,6 +149,10 @@ async function start(t: TestContext, group: GroupSettings = {}, topic: TopicSett
       life = await startNode({ ...OPTIONS, fs: life.fs.reopen(), clock: life.clock, seed: 2 });
     },
   });
+}
+
+function hasText(fs: SimFileSystem, text: string): boolean {
+  return [...fs.dump().values()].some((bytes) => Buffer.from(bytes).includes(text));
 }
 
 for (const continuesPastDeadLetters of [0, 1]) {
@@ -347,4 +353,40 @@ test("a replica that has got a snapshot leads with the kept jobs", async (t) => 
   leader = "c";
   await queue.cycle("g");
   assert.deepEqual(await queue.retry(), ["ann=bad", "ann=behind"]);
+});
+
+test("a kept dead letter postpones the erasure of its key, and is erased when it has ended", async (t) => {
+  const warn = t.mock.method(SILENT_LOGGER, "warn");
+  const queue = await start(t, { continuesPastDeadLetters: 1 });
+  const { fs } = queue.life();
+  await queue.append("ann=bad-secret", "bob=bad", "cy=finished");
+  await queue.work();
+  await queue.cycle("g");
+  await queue.append("ann");
+  await queue.work();
+  await queue.expire();
+  await queue.expire();
+  const record = await queue.run(queue.topic.jobs.readRecord(0));
+  assert.equal(record && toText(record.bytes), "ann=bad-secret");
+  const causes = warn.mock.calls.map((call) => `${call.arguments[1]?.["cause"]}`);
+  assert.ok(causes.some((cause) => cause.includes("its key was deleted")));
+
+  await queue.life().node.topics.update("t", { retentionAgeMs: 0 }, []);
+  await queue.run(queue.topic.jobs.cancel({ group: "g", offset: 0 }, CALLER));
+  await queue.expire();
+  assert.equal(hasText(fs, "secret"), false);
+  assert.deepEqual(await queue.retry(), ["bob=bad"]);
+});
+
+test("compaction leaves a kept job alone, and does not wait for it", async (t) => {
+  const settings = { compaction: 1, conflictWindowRecords: 1 };
+  const queue = await start(t, { continuesPastDeadLetters: 1 }, settings);
+  await queue.append("ann=bad", "bob=finished");
+  await queue.work();
+  await queue.cycle("g");
+  await queue.life().node.topics.update("t", { retentionAgeMs: 0 }, []);
+  await queue.append("ann=1", "ann=2", "last=x");
+  await queue.work();
+  assert.deepEqual(await queue.expire(), ["ann=2", "last=x"]);
+  assert.deepEqual(await queue.retry(), ["ann=bad"]);
 });

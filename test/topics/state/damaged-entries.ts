@@ -1,7 +1,7 @@
 import { EMPTY_BYTES, spansOf } from "../../../src/base/bytes.ts";
 import type { CatalogueCommand } from "../../../src/metadata/catalogue-commands.ts";
 import { encodeBlock } from "../../../src/storage/record-block.ts";
-import { copyOf, newTimeOf } from "../../../src/topics/delays/copies.ts";
+import { copyOf, keptCopyOf, newTimeOf } from "../../../src/topics/delays/copies.ts";
 import type { ProposedCommand } from "../../../src/topics/state/commands.ts";
 import { PartitionState } from "../../../src/topics/state/partition-state.ts";
 import { placesOf, serverOf } from "../../metadata/catalogue-arbitrary.ts";
@@ -90,6 +90,17 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
   },
   "delete-schedule": { kind: "delete-schedule", name: "report" },
   "trim-counted": { kind: "trim-counted", beforeOffset: 1, losses: [{ group: "g", total: 1 }] },
+  "keep-jobs": {
+    kind: "keep-jobs",
+    seenOffset: 3,
+    copies: [keptCopyOf({ offset: 0, appendTimeUs: 1, bytes: Uint8Array.of(18, 1, 120) }, 0)],
+  },
+  "trim-keeping": {
+    kind: "trim-keeping",
+    beforeOffset: 1,
+    losses: [{ group: "h", total: 1 }],
+    holders: [{ group: "g", keptFrom: 0 }],
+  },
   "index-keys": { kind: "index-keys" },
   sizes: {
     kind: "sizes",

@@ -46,6 +46,8 @@ export class TopicTwin {
       case "transaction":
       case "change-delayed":
       case "release":
+      case "keep-jobs":
+      case "trim-keeping":
       case "kafka-offset":
       case "forget-kafka-producers":
       case "reset-id-times":

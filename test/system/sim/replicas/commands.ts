@@ -2,7 +2,7 @@
 import { AbortSource } from "../../../../src/base/abortable.ts";
 import { ERASE_AUTO, ERASE_OFF, ERASE_ON } from "../../../../src/base/setting-definitions.ts";
 import { nextEnd } from "../../../../src/topics/cleanup/compactor.ts";
-import { ORDER_TOTAL } from "../../../../src/topics/definitions/settings.ts";
+import { type GroupSettings, ORDER_TOTAL } from "../../../../src/topics/definitions/settings.ts";
 import { nextErasedEnd } from "../../../../src/topics/erasure/aborted-eraser.ts";
 import {
   type GroupCommand,
@@ -44,6 +44,8 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
   "open-above": [2, openProducer],
   trim: [1, trim],
   "trim-counted": [1, trimPassed],
+  "keep-jobs": [1, trimKeeping],
+  "trim-keeping": [1, trimKeeping],
   settings: [
     2,
     ({ draw, leader }) =>
@@ -243,18 +245,29 @@ export function trim({ draw, leader, state }: Turn): Promise<unknown> {
   return leader.handle.trim(startOffset + Math.floor(part * (stableOffset - startOffset)));
 }
 
-/** Lets a new consumer group pass the records behind a dead letter, and removes a few of them. */
-async function trimPassed(turn: Turn): Promise<void> {
-  const { draw, groups, leader, state } = turn;
+/** Lets a new consumer group pass the records behind a dead letter. @returns an offset that is a few records further */
+async function passRecords(turn: Turn, settings: GroupSettings = {}): Promise<number> {
+  const { draw, groups, state } = turn;
   const group = turn.name("blocked");
-  await groups.create(group, state.startOffset, { order: ORDER_TOTAL });
+  await groups.create(group, state.startOffset, { order: ORDER_TOTAL, ...settings });
   const call = { group, member: "m", sequence: 0, recordsMax: 1, bytesMax: 100_000, waitMs: 0 };
   await groups.receive({ ...call, settlements: [] }, new AbortSource(), NEVER);
   const failure = { outcome: OUTCOME_DEAD_LETTER, delayMs: undefined, reason: "" };
   const settlements = groups.heldBy(group, "m").map((held) => ({ ...held, ...failure }));
   await groups.settle({ ...call, settlements });
   await groups.receive({ ...call, settlements: [] }, new AbortSource(), NEVER);
-  await leader.handle.trim(Math.min(state.startOffset + draw.scaled(2, 20), state.stableOffset));
+  return Math.min(state.startOffset + draw.scaled(2, 20), state.stableOffset);
+}
+
+async function trimPassed(turn: Turn): Promise<void> {
+  await turn.leader.handle.trim(await passRecords(turn));
+}
+
+/** As retention does it, but the other consumer groups may make the replicas ignore the trim. */
+async function trimKeeping(turn: Turn): Promise<void> {
+  const { handle } = turn.leader;
+  const trim = await handle.keeper.prepare(await passRecords(turn, { holdsRetention: 1 }), 0);
+  await handle.trim(trim.beforeOffset, {}, undefined, () => trim.isDue(), trim.holders);
 }
 
 /** Lowers the lease of a new consumer group while a record is in flight, and renews it during or after that change. */

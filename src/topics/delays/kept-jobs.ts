@@ -4,16 +4,16 @@
  *
  * | step | file | what happens |
  * | --- | --- | --- |
- * | 1 | `keeper.ts` | Before retention removes such a record, the leader appends a *kept copy* of it (`delays/copies.ts`). |
+ * | 1 | `jobs/keeper.ts` | Before retention removes such a record, the leader appends a *kept copy* of it (`delays/copies.ts`). |
  * | 2 | this file | Every replica notes where that copy is. |
  * | 3 | `state/partition-state.ts` | The command `trim-keeping` removes the records, and spares the jobs. |
- * | 4 | `job-reader.ts` | A read of a job below the first offset gets its copy. |
- * | 5 | `keeper.ts` | When retention reaches the copy of a job that is still unfinished, all of this is repeated. |
+ * | 4 | `reading/job-reader.ts` | A read of a job below the first offset gets its copy. |
+ * | 5 | `jobs/keeper.ts` | When retention reaches the copy of a job that is still unfinished, all of this is repeated. |
  */
 import type { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { type Decoded, INTEGER, listOf, optional, struct } from "../../base/codec.ts";
 import { firstNotBefore } from "../../base/search.ts";
-import { type FoundKept, findKept } from "../delays/copies.ts";
+import { type FoundKept, findKept } from "./copies.ts";
 
 /** With this many runs, further dead letters hold retention. */
 export const RUNS_MAX = 50_000;
