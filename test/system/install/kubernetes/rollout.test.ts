@@ -1,6 +1,6 @@
 // @tiers release
 // @runtimes node
-// @needs helm etcd kubernetes
+// @needs git helm etcd kubernetes
 // @schedule real-timers
 
 import assert from "node:assert/strict";
@@ -9,6 +9,8 @@ import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { makeDirectory, removeDirectory } from "../../../support/child-process/server.ts";
 import { eventually } from "../../../support/eventually.ts";
+import { extractRevision } from "../../released/extract.ts";
+import { PREVIOUS_RELEASE } from "../../released/releases.ts";
 import { ControlPlane, run } from "./control-plane.ts";
 import { Kubelet, PODS } from "./kubelet.ts";
 
@@ -17,7 +19,6 @@ import { Kubelet, PODS } from "./kubelet.ts";
 
 const CHART = "deploy/helm/proglog";
 const OPEN = "--set=allowInsecurePublic=true";
-const OLD_CHART = "test/system/install/kubernetes/chart-0.2.0";
 const PROGRAM = resolve("dist/proglog");
 
 const SET = "/apis/apps/v1/namespaces/default/statefulsets/proglog";
@@ -74,7 +75,8 @@ test("the chart in Kubernetes", async (t) => {
   await t.test(
     "an upgrade is refused while it would stop the second of three servers",
     async () => {
-      await runHelm("install", "proglog", OLD_CHART, "--set", "image.repository=proglog");
+      extractRevision(PREVIOUS_RELEASE.revision, dir, [CHART]);
+      await runHelm("install", "proglog", join(dir, CHART), "--set=image.repository=proglog", OPEN);
       await allReady();
       await write("before");
       await crash(FIRST);
@@ -92,7 +94,7 @@ test("the chart in Kubernetes", async (t) => {
   );
 
   await t.test(
-    "an installation of 0.2.0 upgrades, and waits for a server that fails meanwhile",
+    "an installation of the previous release's chart upgrades, and waits for a server that fails meanwhile",
     async () => {
       // With this flag the values that the old chart did not have are missing.
       await runHelm("upgrade", "proglog", CHART, "--reuse-values", "--set", "image.tag=new", OPEN);

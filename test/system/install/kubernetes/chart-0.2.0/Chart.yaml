@@ -1,6 +1,0 @@
-apiVersion: v2
-name: proglog
-description: A durable, replicated commit log.
-type: application
-version: 0.2.0
-appVersion: 0.2.0
