@@ -3,12 +3,13 @@
 // @schedule own-process
 
 // Goal: a job that fails, crashes its worker or cannot be decoded delays only its own key, and healthy jobs finish without
-// an operator. Method: see product/README.md.
+// an operator. No removal of records loses a job. Method: see product/README.md.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedsFromEnv } from "../../support/prng.ts";
 import { isAtLeast } from "../../support/tier.ts";
+import { JOB_LAW } from "./product/actors/job-law.ts";
 import { QUEUES } from "./product/actors/queues.ts";
 import { type ProductResult, runProduct } from "./product/run.ts";
 
@@ -34,7 +35,7 @@ for (const seed of seedsFromEnv(SEEDS)) {
 }
 
 test("the runs reach every state of a job and every failure of a worker", async () => {
-  let missing = QUEUES.counts;
+  let missing = [...QUEUES.counts, ...JOB_LAW.counts];
   for (const seed of [...SEEDS, ...SPARE_SEEDS]) {
     if (missing.length === 0) break;
     const { counts } = await resultOf(seed);

@@ -11,6 +11,7 @@ import { FIXED_TOPICS } from "./actors/fixed-topics.ts";
 import { groups } from "./actors/groups.ts";
 import { GROWTH } from "./actors/growth.ts";
 import { IMPORTS } from "./actors/imports.ts";
+import { JOB_LAW } from "./actors/job-law.ts";
 import { KAFKA_CONSUMERS } from "./actors/kafka-consumers.ts";
 import { KAFKA_FAIL_OVERS } from "./actors/kafka-fail-overs.ts";
 import { KAFKA_CLASSIC_GROUP, KAFKA_CONSUMER_GROUP } from "./actors/kafka-groups.ts";
@@ -93,7 +94,7 @@ export const KEY_FEATURES: readonly Feature[] = [
 ];
 
 /** The features of a run with bad jobs. Its checks need a topic that is never replaced. */
-export const QUEUE_FEATURES: readonly Feature[] = [FAULTS, LEADERSHIP, QUEUES, MOVES];
+export const QUEUE_FEATURES: readonly Feature[] = [FAULTS, LEADERSHIP, QUEUES, MOVES, JOB_LAW];
 
 /** The features of a run in which topics grow. The checks of the others rely on a fixed number of partitions. */
 export const GROWTH_FEATURES: readonly Feature[] = [FAULTS, LEADERSHIP, GROWTH];

@@ -29,9 +29,14 @@ export const groups = ({ hasShareMember }: { hasShareMember: boolean }): Feature
 
     const unhandledBelow = (topic: TopicHistory, endOffset: number) => {
       const { firstOffset, nextOffset } = topic.now;
+      // Compaction and erasure wait for the records that are appended while the group holds retention.
+      const heldFrom = topic.moments.find(({ holders }) => holders?.has(GROUP))?.logEndOffset;
+      const mayBeLost = (entry: Entry) =>
+        (entry.isDeletion || (entry.originalOffset ?? entry.offset) < (heldFrom ?? Infinity)) &&
+        topic.mayBeRemoved(entry, nextOffset);
       return topic
         .deliveredBetween(firstOffset, endOffset)
-        .filter((entry) => !handled.has(entry.content) && !topic.mayBeRemoved(entry, nextOffset));
+        .filter((entry) => !handled.has(entry.content) && !mayBeLost(entry));
     };
 
     const hasPassedErased = (topic: TopicHistory, { isDeletion, key, offset }: Entry) =>
