@@ -46,9 +46,13 @@ func (t *Topic) DeleteKeys(ctx context.Context, options ...ReadOption) (DeletedK
 	defer done()
 	d := &keyDeletion{reading: r}
 	if err = d.run(ctx); err == nil && r.erases {
+		request := &pb.EraseDeletedKeysRequest{Topic: t.name, Key: r.key}
+		if r.isPrefix {
+			request.Key, request.KeyPrefix = nil, r.key
+		}
 		err = (&retrier{client: t.client, isPatient: true}).do(ctx, &call{
 			method: "TopicService/EraseDeletedKeys", wait: erasureCallTime,
-			request: &pb.EraseDeletedKeysRequest{Topic: t.name}, response: &pb.EraseDeletedKeysResponse{},
+			request: request, response: &pb.EraseDeletedKeysResponse{},
 		})
 	}
 	return d.result, err.orNil()

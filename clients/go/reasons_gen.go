@@ -56,7 +56,7 @@ const ReasonTopicReserved Reason = "TOPIC_RESERVED"
 // ReasonErasureOff: An erasure was requested, but the topic keeps the histories of deleted keys.
 const ReasonErasureOff Reason = "ERASURE_OFF"
 
-// ReasonErasurePending: The erasure of deleted keys has not finished within the time of the call. It waits for the key index, an open transaction, the archive, or the servers that the error names.
+// ReasonErasurePending: The erasure of deleted keys has not finished within the time of the call. It waits for the key index, an open transaction, the archive, or the job or the servers that the error names.
 const ReasonErasurePending Reason = "ERASURE_PENDING"
 
 // ReasonTopicRestoring: The topic is being restored from an archive and does not have all of its records yet.

@@ -140,9 +140,9 @@ const TABLE = {
   ERASURE_PENDING: {
     code: "unavailable",
     retry: "after-backoff",
-    when: "The erasure of deleted keys has not finished within the time of the call. It waits for the key index, an open transaction, the archive, or the servers that the error names.",
-    fix: "Repeat the call with a longer deadline. Start or replace any server that is down.",
-    metadata: ["topic", "waitingFor", "servers"],
+    when: "The erasure of deleted keys has not finished within the time of the call. It waits for the key index, an open transaction, the archive, or the job or the servers that the error names.",
+    fix: "Repeat the call with a longer deadline. Run or cancel the job, and start or replace any server that is down.",
+    metadata: ["topic", "waitingFor", "servers", "group", "jobId"],
   },
   TOPIC_RESTORING: {
     code: "unavailable",

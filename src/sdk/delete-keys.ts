@@ -13,6 +13,8 @@ import { CALLS_AT_ONCE } from "../client-core/partition-layout.ts";
 import { LINEARIZABLE, ReadMessage } from "../client-core/reader.ts";
 import { contentsOf, numberIn, splitFields } from "../client-core/wire.ts";
 import {
+  ERASE_DELETED_KEYS_REQUEST_KEY_PREFIX_TAG,
+  ERASE_DELETED_KEYS_REQUEST_KEY_TAG,
   ERASE_DELETED_KEYS_REQUEST_TOPIC_TAG,
   LIST_KEYS_REQUEST_CONSISTENCY_TAG,
   LIST_KEYS_REQUEST_DELETABLE_TAG,
@@ -81,7 +83,11 @@ export async function deleteKeys(call: TopicCall<DeleteKeysOptions>): Promise<De
     failureOf,
   });
   if (options.erase) {
-    const request = new ByteWriter().u8(ERASE_DELETED_KEYS_REQUEST_TOPIC_TAG).text(topic).finish();
+    const tag = isPrefix
+      ? ERASE_DELETED_KEYS_REQUEST_KEY_PREFIX_TAG
+      : ERASE_DELETED_KEYS_REQUEST_KEY_TAG;
+    const named = new ByteWriter().u8(ERASE_DELETED_KEYS_REQUEST_TOPIC_TAG).text(topic);
+    const request = named.u8(tag).sized(key).finish();
     const erase = () =>
       calls.call("TopicService/EraseDeletedKeys", request, signal, ERASURE_CALL_MS);
     await withRetries(calls, Number.POSITIVE_INFINITY, signal, () => true, erase);

@@ -44,7 +44,7 @@ export const deleteKeysCommand = serverCommand({
     BINARY_PREFIX_FLAG,
     flag(
       "--erase",
-      "Erase the records of all deleted keys of the topic now, and wait until every replica has finished. Otherwise that happens within compaction-max-lag.",
+      "Erase the records of the topic's deleted keys now, and wait until every replica has finished with these keys. Otherwise that happens within compaction-max-lag. A key's unfinished jobs must run or be canceled first.",
     ),
     YES_FLAG,
   ],
@@ -65,13 +65,13 @@ export const deleteKeysCommand = serverCommand({
       // Keys that are written from now on have not been confirmed.
       if (count === 0) {
         context.say(`Topic ${topic} has no keys ${which}`);
-        return input.has("erase") ? await erase(server, topic, context) : undefined;
+        return input.has("erase") ? await erase(server, topic, selector, context) : undefined;
       }
       await context.confirm(`Delete ${plural(count, "key")} ${which} from topic ${topic}`, false);
     }
     const { count, keepsHistory } = await deleteKeys(server, topic, calls, context);
     context.say(`Deleted ${plural(count, "key")} ${which} from topic ${topic}`);
-    if (input.has("erase")) await erase(server, topic, context);
+    if (input.has("erase")) await erase(server, topic, selector, context);
     else if (keepsHistory) warnOf([keptHistoryRisk(topic, input)], context);
   },
 });
@@ -145,13 +145,14 @@ async function deleteKeys(
 async function erase(
   { topics, callOptions }: ServerConnection,
   topic: string,
+  selector: Selector,
   context: CommandContext,
 ): Promise<void> {
   for (let said: string | undefined; ;) {
     try {
       // The first call is short, so that the user learns what the erasure waits for.
       await topics.eraseDeletedKeys(
-        { topic },
+        { topic, ...selector },
         said === undefined ? callOptions : { ...callOptions, timeoutMs: ERASURE_CALL_MS },
       );
       return context.say(`Erased the deleted keys of topic ${topic} on all replicas`);

@@ -259,6 +259,10 @@ function decodeErasure(json: Json): KeyErasure {
     waitingFor: fromEnum("KEY_ERASURE_WAIT", waitingFor ?? UNSPECIFIED),
     dueTime: timeOfUs(dueTimeUnixUs),
     rewritingServers: (rewritingServers ?? []) as string[],
+    unfinishedJobs: ((json["unfinishedJobs"] ?? []) as Json[]).map(({ group, jobId = "" }) => ({
+      group: group as string,
+      jobId: jobId as string,
+    })),
   };
 }
 

@@ -1,6 +1,14 @@
 """The client library for proglog. `proglog.aio` has the same API for asyncio."""
 
-from ._admin import GroupInfo, GroupSettings, KeyErasure, PartitionInfo, TopicInfo, TopicSettings
+from ._admin import (
+    GroupInfo,
+    GroupSettings,
+    KeyErasure,
+    PartitionInfo,
+    TopicInfo,
+    TopicSettings,
+    UnfinishedJob,
+)
 from ._batches import Batch
 from ._connections import TLS
 from ._cursor import cursor_covers
@@ -55,6 +63,7 @@ __all__ = [
     "TopicInfo",
     "TopicSettings",
     "Transaction",
+    "UnfinishedJob",
     "UnknownJobError",
     "WorkerOptions",
     "connect",

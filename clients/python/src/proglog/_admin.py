@@ -80,6 +80,15 @@ class GroupSettings(TypedDict, total=False):
 
 
 @dataclass(frozen=True)
+class UnfinishedJob:
+    """A job that must run or be canceled before its key can be erased."""
+
+    group: str
+    job_id: str
+    """Empty if the record of the job is corrupt."""
+
+
+@dataclass(frozen=True)
 class KeyErasure:
     """What remains of the deleted keys of a partition.
 
@@ -87,14 +96,16 @@ class KeyErasure:
     """
 
     erased_offset: int
-    """Tombstones below it have taken effect: no reader gets the records that they erase."""
+    """Tombstones below it have erased their keys, unless they were postponed for a job."""
     waiting_tombstones: int | None
-    """The later ones, of which up to 10,000 are counted. None while they are being indexed."""
-    waiting_for: Literal["nothing", "index", "due_time", "transaction", "archive"] | None
+    """The others, of which up to 10,000 are counted. None while they are being indexed."""
+    waiting_for: Literal["nothing", "index", "due_time", "transaction", "archive", "job"] | None
     """Why they have not taken effect. None for a reason that this library does not know."""
     due_time: datetime | None
     rewriting_servers: tuple[str, ...]
     """The IDs of the servers whose files may still hold erased records."""
+    unfinished_jobs: tuple[UnfinishedJob, ...] = ()
+    """Up to ten of the jobs for which tombstones wait."""
 
 
 @dataclass(frozen=True)
@@ -431,6 +442,7 @@ def _erasure_of(status: topics.TopicStatus) -> KeyErasure | None:
         waiting_for=_choice_of(_fields_of(type(found))["waiting_for"], found.waiting_for),
         due_time=from_micros(found.due_time_unix_us) if is_due else None,
         rewriting_servers=tuple(found.rewriting_servers),
+        unfinished_jobs=tuple(UnfinishedJob(j.group, j.job_id) for j in found.unfinished_jobs),
     )
 
 

@@ -71,9 +71,12 @@ class KeyDeletion:
                     if layout == before:
                         raise
         if self._erases:
+            key, is_prefix = self._selection.key, self._selection.is_prefix
             await self._transport.call(
                 "TopicService/EraseDeletedKeys",
-                EraseDeletedKeysRequest(topic=topic),
+                EraseDeletedKeysRequest(
+                    topic=topic, key=b"" if is_prefix else key, key_prefix=key if is_prefix else b""
+                ),
                 EraseDeletedKeysResponse,
                 is_patient=True,
                 wait=_ERASURE_CALL_SECONDS,
