@@ -22,6 +22,7 @@ export const FEATURES = {
   keptTimes: [26, "Moving a consumer group back keeps the new times of its jobs."],
   endedIds: [26, "A deletion ends the record IDs of its key."],
   deleteAction: [26, "Erasing needs the action `delete`."],
+  keptTombstones: [26, "A Kafka producer's batch with null values stays compressed."],
 } as const;
 
 type Feature = keyof typeof FEATURES;

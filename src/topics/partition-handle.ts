@@ -43,7 +43,7 @@ import { RECORD_IDS_MAX } from "./producers/record-ids.ts";
 import { TemporaryProducers } from "./producers/temporary-producers.ts";
 import type { PartitionReader } from "./reading/reader.ts";
 import type { DeduplicationStatus, KafkaProducerBatch, UnchangedKeys } from "./records/appends.ts";
-import { type MarkedRecords, markTombstones } from "./records/erasing-mark.ts";
+import { keptTombstonesOf, type MarkedRecords, markTombstones } from "./records/erasing-mark.ts";
 import { hashOfKey, toNumber } from "./records/key-hash.ts";
 import {
   checkKeyBelongs,
@@ -340,7 +340,8 @@ export class PartitionHandle implements Partition {
     options: Appending,
   ): Promise<Acknowledgement> {
     const { expectedNextOffset, producer, fencingToken, fencingScope, unchanged } = batch;
-    const marked = this.#marked(batch);
+    const keptTombstones = this.#keptTombstonesOf(batch);
+    const marked = keptTombstones ? undefined : this.#marked(batch);
     const sent = marked?.records ?? recordsOf(batch);
     let tombstones: ProposedAppend["tombstones"];
     let annotated: AnnotatedBatch | undefined;
@@ -384,6 +385,7 @@ export class PartitionHandle implements Partition {
       kafkaProducer,
       transaction: batch.transaction,
       stored: isKept ? records.stored : undefined,
+      keptTombstones,
       records,
     };
     const startMs = this.#clock.monotonicMs();
@@ -421,6 +423,25 @@ export class PartitionHandle implements Partition {
     const delayed = batch.options?.filter((one) => one.delayMs || (one.notBeforeUs ?? 0) > nowUs);
     const indexes = new Set(delayed?.map(({ index }) => index));
     return markTombstones(recordsOf(batch), (index) => !indexes.has(index));
+  }
+
+  /** The null values that the replicas mark in place of {@link #marked}, so that their batch stays compressed. */
+  #keptTombstonesOf(batch: ProduceBatch): ProposedAppend["keptTombstones"] {
+    if (!batch.isFromKafka || batch.mayHaveTombstones === false) return undefined;
+    const { compression, eraseDeletedKeys } = this.#replica.state.settings;
+    const isKept = compression === 1 && batch.options === undefined && !this.#isStamped;
+    if (
+      !isKept ||
+      eraseDeletedKeys !== ERASE_AUTO ||
+      !this.groups.led.hasLevel(LEVELS.keptTombstones)
+    )
+      return undefined;
+    const { maxRecordBytes } = this.#replica.effectiveSettings;
+    return keptTombstonesOf(recordsOf(batch), maxRecordBytes - ENVELOPE_BYTES_MAX);
+  }
+
+  get #isStamped(): boolean {
+    return this.#replica.state.settings.stampWriter === 1 || this.#stampingUpdates > 0;
   }
 
   /** What the replicas must know about the tombstones of a batch, if anything. */
@@ -490,7 +511,7 @@ export class PartitionHandle implements Partition {
     { options, producer }: Pick<ProduceBatch, "options" | "producer">,
     sender: Appending["sender"],
   ): AnnotatedBatch | undefined {
-    const isStamped = this.#replica.state.settings.stampWriter === 1 || this.#stampingUpdates > 0;
+    const isStamped = this.#isStamped;
     if (options === undefined && !isStamped) return undefined;
     const writer = sender?.writer;
     if (isStamped && writer === undefined) throw this.#refused(refuse("WRITER_UNKNOWN", {}));

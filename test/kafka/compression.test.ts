@@ -120,6 +120,41 @@ test("a consumer gets the producer's bytes if it has the codec, and the same rec
   assert.equal(await run(`consume ${TOPIC}`), expected.map(({ value }) => `${value}\n`).join(""));
 });
 
+test("a batch with null values is kept, and its tombstones erase nothing", async (t) => {
+  const { call, known, other, run, send } = await start(t);
+  // A segment that a checkpoint has found empty takes no batch frames.
+  await send(batchOf(recordsAt(0), WITH_ZSTD));
+  await run(`topic update ${TOPIC} --key-index on`);
+  await run(`latest ${TOPIC} --key-prefix row`);
+  const nullKeys = new Map([
+    [3, "row"],
+    [5, ""],
+    [7, null],
+    [19, "last"],
+  ]);
+  const records = recordsAt(COUNT, { key: "row", value: "".padEnd(1_000) }).map((record, at) =>
+    nullKeys.has(at) ? { ...record, key: nullKeys.get(at) ?? null, value: null } : record,
+  );
+  const batch = batchOf(records, WITH_ZSTD);
+  await send(batch);
+  assert.deepEqual((await fetchBatches(known, COUNT)).map(bodyOf), [bodyOf(batch)]);
+  assert.deepEqual((await fetchBatches(other, COUNT)).flatMap(recordsOf), records);
+
+  const marksOf = async (key: string) => {
+    const request = { topic: TOPIC, offset: COUNT, key: btoa(key) || undefined };
+    const { body } = await call("LogService/Consume", request);
+    return (body["records"] as { record: { erases?: boolean } }[]).map(
+      ({ record }) => record.erases,
+    );
+  };
+  assert.deepEqual(
+    await marksOf(""),
+    records.map(({ key, value }) => (key && value === null ? false : undefined)),
+  );
+  assert.deepEqual(await marksOf("last"), [false]);
+  assert.equal((await marksOf("row")).length, 17);
+});
+
 for (const type of ["CreateTime", "LogAppendTime"])
   test(`large batches reach concurrent consumers intact with ${type}, before and after their write`, async (t) => {
     const { connect, send } = await start(t, [{ name: "message.timestamp.type", value: type }]);

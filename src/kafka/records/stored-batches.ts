@@ -47,7 +47,7 @@ export interface Consumer {
  * @param isZstdTopic that config is `zstd`
  */
 function isSentAsStored(
-  { codec, supplement }: StoredBatch,
+  { codec, isBuilt }: StoredBatch,
   consumer: Consumer,
   isZstdTopic: boolean,
 ): boolean {
@@ -55,7 +55,7 @@ function isSentAsStored(
   if (name === undefined) return true;
   if (!consumer.codecs.has(name) || (codec === ZSTD && consumer.version < ZSTD_VERSION))
     return false;
-  return supplement.length === 0 || isZstdTopic;
+  return !isBuilt || isZstdTopic;
 }
 
 export function sizeOfStored(batch: StoredBatch, consumer: Consumer, isZstdTopic: boolean): number {

@@ -121,7 +121,7 @@ class PartitionRead {
     );
     // A batch that the server has built contains several appends, and its header has room for only one time.
     const mixedAt = this.showsAppendTime
-      ? found.frames.findIndex(({ batch }) => batch.supplement.length > 0)
+      ? found.frames.findIndex(({ batch }) => batch.isBuilt)
       : -1;
     const frames = mixedAt < 0 ? found.frames : found.frames.slice(0, mixedAt);
     const count = this.#addBatches(frames, limits);

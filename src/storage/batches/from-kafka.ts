@@ -54,6 +54,8 @@ export interface CheckedRecords {
   readonly recordBytes: number;
   readonly hasNullKey: boolean;
   readonly hasNullValue: boolean;
+  /** The positions of the records with a null value whose key is neither null nor empty. */
+  readonly tombstones: readonly number[];
   readonly maxTimeMs: number;
   /**
    * Every consumer would read the same records from the original bytes: each has a timestamp and the offset delta of its
@@ -106,6 +108,7 @@ function checkCount({ count }: BatchFields, body: Uint8Array): void {
 class Converter {
   #hasNullKey = false;
   #hasNullValue = false;
+  readonly #tombstones: number[] = [];
   #isStandard = true;
   #maxTimeMs = 0;
   /** The size of the output so far. */
@@ -140,6 +143,7 @@ class Converter {
       recordBytes: this.#size,
       hasNullKey: this.#hasNullKey,
       hasNullValue: this.#hasNullValue,
+      tombstones: this.#tombstones,
       maxTimeMs: this.#maxTimeMs,
       isStandard: this.#isStandard && baseTimeMs >= 0 && baseTimeMs <= TIME_MS_MAX,
     };
@@ -172,6 +176,7 @@ class Converter {
     if (valueLength < 0) {
       this.#writeNumber(RECORD_DELETION_TAG, 1);
       this.#hasNullValue = true;
+      if (keyLength > 0) this.#tombstones.push(index);
     }
     if (this.#size > this.#bytesMax) throw tooLarge(this.#bytesMax);
   }

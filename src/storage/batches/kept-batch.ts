@@ -40,7 +40,7 @@ interface ProducedBatch {
  */
 export function keepBatch(
   { baseTimeMs, bodyBytes, buffer, bytes, codec }: ProducedBatch,
-  { hasNullValue, isStandard, maxTimeMs, recordBytes, records }: CheckedRecords,
+  { hasNullValue, isStandard, maxTimeMs, recordBytes, records, tombstones }: CheckedRecords,
   pool?: BufferPool,
 ): KeptBatch | undefined {
   const { count } = records;
@@ -57,7 +57,12 @@ export function keepBatch(
   if (buffer === undefined) stored.set(bytes, head.length);
   const kafka = Buffer.from(stored.buffer, stored.byteOffset + head.length, bytes.length);
   replaceHeader(kafka, { baseOffset: 0, endOffset: count, count, baseTimeMs, maxTimeMs }, codec);
-  return new KeptBatch(readStoredBatch(stored), { ...records, hasNullValue }, buffer, pool);
+  return new KeptBatch(
+    readStoredBatch(stored),
+    { ...records, hasNullValue, tombstones },
+    buffer,
+    pool,
+  );
 }
 
 /** Valid records in the form in which they can be stored. They are converted only if a feature reads {@link bytes}. */
@@ -67,6 +72,8 @@ export class KeptBatch implements RecordSpans<Uint32Array> {
   readonly ends: Uint32Array;
   readonly count: number;
   readonly hasNullValue: boolean;
+  /** See `CheckedRecords`. */
+  readonly tombstones: readonly number[];
   /** The buffer that ends with {@link stored}, while its headroom is unused. */
   #received: PooledBuffer | undefined;
   #pool: BufferPool | undefined;
@@ -80,7 +87,8 @@ export class KeptBatch implements RecordSpans<Uint32Array> {
       ends,
       count,
       hasNullValue,
-    }: CheckedRecords["records"] & Pick<CheckedRecords, "hasNullValue">,
+      tombstones,
+    }: CheckedRecords["records"] & Pick<CheckedRecords, "hasNullValue" | "tombstones">,
     received?: PooledBuffer,
     pool?: BufferPool,
   ) {
@@ -89,6 +97,7 @@ export class KeptBatch implements RecordSpans<Uint32Array> {
     this.ends = ends;
     this.count = count;
     this.hasNullValue = hasNullValue;
+    this.tombstones = tombstones;
     this.#received = received;
     this.#pool = pool;
   }

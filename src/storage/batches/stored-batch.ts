@@ -4,8 +4,9 @@
  *     [offset count][bytes of the records in our format][bytes of Kafka's records when decompressed]
  *     [length of the supplement][supplement: see `supplement.ts`][Kafka's batch: see `kafka-format.ts`]
  *
- * The numbers are varints. Kafka's batch has no producer, and its base offset has no meaning. Its first and last offset
- * have a record. Only a batch that the server has built has a supplement.
+ * The numbers are varints. Kafka's batch has no producer. Its first and last offset have a record. A batch that the server
+ * has built has a supplement. A producer's has one only if it adds marks, and then has the base offset -1. Other base offsets
+ * have no meaning.
  */
 import {
   ByteReader,
@@ -44,6 +45,8 @@ export interface StoredBatch extends BatchSizes {
   readonly kafka: Uint8Array;
   /** The rest is from the header of Kafka's batch. */
   readonly codec: number;
+  /** False if a producer has sent Kafka's batch. */
+  readonly isBuilt: boolean;
   readonly recordCount: number;
   readonly baseTimeMs: number;
 }
@@ -77,6 +80,7 @@ export function readStoredBatch(bytes: Uint8Array): StoredBatch {
     supplement,
     kafka,
     codec,
+    isBuilt: supplement.length > 0 && view.getInt32(BATCH.baseOffsetAt) >= 0,
     recordCount,
     baseTimeMs,
   };

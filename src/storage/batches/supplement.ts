@@ -16,7 +16,8 @@ import { decompress } from "../../platform/codecs/decompress.ts";
 import { compressZstd } from "../../platform/codecs/zstd.ts";
 import { copyBytes } from "../../platform/copy-bytes.ts";
 import type { EntryMark } from "../frame.ts";
-import { DECLARED_BYTES_MAX, type StoredBatch } from "./stored-batch.ts";
+import { BATCH } from "./kafka-format.ts";
+import { DECLARED_BYTES_MAX, encodeStoredBatch, type StoredBatch } from "./stored-batch.ts";
 
 const IS_REMOVED = 1;
 const IS_LAST_OF_ENTRY = 2;
@@ -38,6 +39,47 @@ export function encodeSupplement(
   originals: RecordSpans,
   converted: RecordSpans,
 ): Uint8Array {
+  const writer = writeSpans(spans);
+  for (let at = 0; at < originals.count; at += 1) {
+    const original = originals.bytes.subarray(originals.starts[at], originals.ends[at]);
+    const result = converted.bytes.subarray(converted.starts[at], converted.ends[at]);
+    const common = commonPrefixLength(original, result);
+    writer.varint(result.length - common).sized(original.subarray(common));
+  }
+  return compressZstd(writer.bytes);
+}
+
+/**
+ * Returns a producer's batch with a supplement that adds `field` to some records. The batch is not decompressed.
+ * @param mark that of the frame which will hold it
+ * @param positions of those records, rising
+ */
+export function withField(
+  batch: StoredBatch,
+  mark: EntryMark,
+  positions: readonly { readonly index: number }[],
+  field: Uint8Array,
+): StoredBatch {
+  const { count, bodyBytes, kafka } = batch;
+  const writer = writeSpans([{ ...mark, count, isRemoved: false }]);
+  for (let [at, next] = [0, 0]; at < count; at += 1) {
+    writer.u8(0);
+    if (positions[next]?.index !== at) writer.u8(0);
+    else {
+      writer.sized(field);
+      next += 1;
+    }
+  }
+  const recordBytes = batch.recordBytes + positions.length * field.length;
+  const supplement = compressZstd(writer.bytes);
+  const head = { count, recordBytes, bodyBytes, supplement, kafkaBytes: kafka.length };
+  return encodeStoredBatch(head, (target) => {
+    target.set(kafka);
+    target.writeBigInt64BE(-1n, BATCH.baseOffsetAt);
+  });
+}
+
+function writeSpans(spans: readonly Span[]): ByteWriter {
   const writer = new ByteWriter().varint(spans.length);
   let previous = { raftIndex: 0, appendTimeUs: 0 };
   for (const span of spans) {
@@ -51,13 +93,7 @@ export function encodeSupplement(
     writer.varint(span.count).u8(flags).varint(Math.abs(indexChange)).varint(Math.abs(timeChange));
     previous = span;
   }
-  for (let at = 0; at < originals.count; at += 1) {
-    const original = originals.bytes.subarray(originals.starts[at], originals.ends[at]);
-    const result = converted.bytes.subarray(converted.starts[at], converted.ends[at]);
-    const common = commonPrefixLength(original, result);
-    writer.varint(result.length - common).sized(original.subarray(common));
-  }
-  return compressZstd(writer.bytes);
+  return writer;
 }
 
 function commonPrefixLength(left: Uint8Array, right: Uint8Array): number {

@@ -6,6 +6,8 @@
 
 import { ByteWriter, concat, type RecordSpans } from "../../base/bytes.ts";
 import { RECORD_ERASES_NUMBER } from "../../gen/fields.ts";
+import { KeptBatch } from "../../storage/batches/kept-batch.ts";
+import { decodedBytesOf, KEPT_BYTES_MAX } from "../../storage/batches/stored-batch.ts";
 import { field, readField, varintValue } from "../../storage/record-fields.ts";
 import { findKey, type RecordKey } from "./key-hash.ts";
 
@@ -15,7 +17,7 @@ const key: RecordKey = { start: 0, end: 0, isDeletion: false };
 /** A varint has the wire type 0. */
 const RECORD_ERASES_TAG = RECORD_ERASES_NUMBER * 8;
 const ERASES = new ByteWriter().varint(RECORD_ERASES_TAG).u8(1).finish();
-const ERASES_NOTHING = new ByteWriter().varint(RECORD_ERASES_TAG).u8(0).finish();
+export const ERASES_NOTHING = new ByteWriter().varint(RECORD_ERASES_TAG).u8(0).finish();
 
 /** The field of the valid record in [start, end); undefined if it is absent. */
 export function markOf(bytes: Uint8Array, start = 0, end = bytes.length): boolean | undefined {
@@ -83,7 +85,31 @@ export function markTombstones(
   };
 }
 
-function withFields(records: RecordSpans, added: ReadonlyMap<number, Uint8Array>): RecordSpans {
+/**
+ * The positions of the tombstones in a Kafka producer's batch, if it can be stored as it was sent while the replicas mark them.
+ * @param bodyBytesMax the size that no record may exceed
+ */
+export function keptTombstonesOf(records: RecordSpans, bodyBytesMax: number) {
+  if (!(records instanceof KeptBatch) || records.tombstones.length === 0) return undefined;
+  const { tombstones, starts, ends, stored } = records;
+  const { length } = ERASES_NOTHING;
+  if (decodedBytesOf(stored) + tombstones.length * length > KEPT_BYTES_MAX) return undefined;
+  if (tombstones.some((at) => ends[at]! - starts[at]! + length > bodyBytesMax)) return undefined;
+  return tombstones.map((index) => ({ index }));
+}
+
+/** Marks the records at these positions as tombstones that erase nothing. */
+export function withoutErasing(
+  records: RecordSpans,
+  positions: readonly { readonly index: number }[],
+): RecordSpans<Uint32Array> {
+  return withFields(records, new Map(positions.map(({ index }) => [index, ERASES_NOTHING])));
+}
+
+function withFields(
+  records: RecordSpans,
+  added: ReadonlyMap<number, Uint8Array>,
+): RecordSpans<Uint32Array> {
   const { bytes, count } = records;
   const writer = new ByteWriter();
   const [starts, ends] = [new Uint32Array(count), new Uint32Array(count)];

@@ -6,6 +6,7 @@ import { assert, InvariantError, messageOf } from "../../base/errors.ts";
 import { convertStored } from "../../storage/batches/batch-frame.ts";
 import type { StoredBatch } from "../../storage/batches/stored-batch.ts";
 import type { DuplicateRecord } from "../records/appends.ts";
+import { withoutErasing } from "../records/erasing-mark.ts";
 import type { AppendCommand } from "../state/batches.ts";
 import type { CommandOutcome } from "../state/partition-state.ts";
 
@@ -15,13 +16,15 @@ export interface NewRecords extends RecordSpans<Uint32Array> {
   readonly appendTimeUs: number;
   /** If it is set, the first use of the records' bytes or places decodes it. */
   readonly stored?: StoredBatch;
+  /** The records of {@link stored} that lack their mark there. */
+  readonly keptTombstones?: AppendCommand["keptTombstones"];
 }
 
 /** The records of an entry whose batches were accepted. */
 export class AcceptedRecords {
   /** In order. Each stored batch is one part, and so are all records between two of them. */
   readonly parts: NewRecords[] = [];
-  /** The size of the stored batches among them. */
+  /** The size of the stored batches among them that are written as they are. */
   storedBytes = 0;
   readonly #pool: BufferPool;
   #run: AcceptedRun;
@@ -40,8 +43,9 @@ export class AcceptedRecords {
       run.judged(command, outcome);
       if (wasEmpty && run.count > 0) this.parts.push(run);
     } else if (outcome.kind === "appended" && !outcome.duplicate) {
-      this.parts.push(new AcceptedBatch(command.stored, outcome, this.#pool));
-      this.storedBytes += command.stored.bytes.length;
+      const { stored, keptTombstones } = command;
+      this.parts.push(new AcceptedBatch(stored, keptTombstones, outcome, this.#pool));
+      if (keptTombstones === undefined) this.storedBytes += stored.bytes.length;
       if (run.count > 0) this.#run = run.rest();
     }
   }
@@ -55,6 +59,7 @@ export class AcceptedRecords {
 /** A replica decompresses a stored batch only if a reader or a condition needs its keys. */
 class AcceptedBatch implements NewRecords {
   readonly stored: StoredBatch;
+  readonly keptTombstones: NewRecords["keptTombstones"];
   readonly count: number;
   readonly firstOffset: number;
   readonly appendTimeUs: number;
@@ -64,10 +69,12 @@ class AcceptedBatch implements NewRecords {
 
   constructor(
     stored: StoredBatch,
+    keptTombstones: NewRecords["keptTombstones"],
     place: Pick<NewRecords, "firstOffset" | "appendTimeUs">,
     pool: BufferPool,
   ) {
     this.stored = stored;
+    this.keptTombstones = keptTombstones;
     this.count = stored.count;
     this.firstOffset = place.firstOffset;
     this.appendTimeUs = place.appendTimeUs;
@@ -87,11 +94,13 @@ class AcceptedBatch implements NewRecords {
   }
 
   #decoded(): RecordSpans<Uint32Array> {
+    if (this.#records !== undefined) return this.#records;
     try {
-      this.#records ??= convertStored(this.stored, (byteCount) => {
+      const records = convertStored(this.stored, (byteCount) => {
         this.buffer = this.#pool.take(byteCount);
         return this.buffer?.bytes;
       });
+      this.#records = this.keptTombstones ? withoutErasing(records, this.keptTombstones) : records;
       return this.#records;
     } catch (error) {
       // Replicas that do not decode the batch apply it, so this one must stop rather than skip the entry as malformed.

@@ -17,6 +17,7 @@ import type {
   TrimmedCapture,
 } from "../../raft/state-machine.ts";
 import { compressFrames } from "../../storage/batches/batch-builder.ts";
+import { withField } from "../../storage/batches/supplement.ts";
 import { encodeBatch, encodeBatchFrame, encodeBatchHead } from "../../storage/frame.ts";
 import type { StoredFrames } from "../../storage/frame-run.ts";
 import type { Log } from "../../storage/log.ts";
@@ -51,6 +52,7 @@ import { KeyIndex } from "../keys/key-index.ts";
 import { Tombstones } from "../keys/tombstones.ts";
 import { PartitionReader, type StoredPartition } from "../reading/reader.ts";
 import type { RecentRecords } from "../reading/recent-records.ts";
+import { ERASES_NOTHING } from "../records/erasing-mark.ts";
 import type { PartitionStatus } from "../records/reads.ts";
 import type { AppendCommand } from "../state/batches.ts";
 import {
@@ -404,7 +406,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   }
 
   #write(records: NewRecords, raftIndex: number, lastOfEntry: boolean, held?: HeldPayload): void {
-    const { appendTimeUs, stored } = records;
+    const { appendTimeUs, stored, keptTombstones } = records;
     const { buffers } = this.#options;
     const firstOffset = toOffset(records.firstOffset);
     if (stored === undefined) {
@@ -417,13 +419,15 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       batch.buffer?.release();
     } else {
       const mark = { offset: firstOffset, raftIndex, appendTimeUs, lastOfEntry };
-      held?.buffer?.retain();
+      const marked = keptTombstones && withField(stored, mark, keptTombstones, ERASES_NOTHING);
+      const source = marked ? undefined : held;
+      source?.buffer?.retain();
       const frame =
-        held === undefined
-          ? encodeBatchFrame(mark, stored, buffers)
+        source === undefined
+          ? encodeBatchFrame(mark, marked ?? stored, buffers)
           : {
-              ...encodeBatchHead(mark, stored, crcOfPart(held, stored.bytes)),
-              buffer: held.buffer,
+              ...encodeBatchHead(mark, stored, crcOfPart(source, stored.bytes)),
+              buffer: source.buffer,
             };
       this.#log.append(frame);
       // The recent records have no gaps. Readers get this batch from the log, which decodes it once for all of them.

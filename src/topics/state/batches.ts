@@ -33,6 +33,7 @@ import { ENLISTMENT, type Enlistment } from "../transactions/commands.ts";
 /**
  * Batches of records in a topic's entries (see `commands.ts`), each as
  *
+ *     [249 u8][count varint][index varint] per tombstone of a stored batch that erases nothing?
  *     [252 u8][count varint][index varint] per state or closing mark of an HTTP stream?
  *     [253 u8][its tombstones: see TOMBSTONE_FACTS]?
  *     [251 u8][1 u8]? only tombstones change the last of its unchanged keys
@@ -69,9 +70,11 @@ const HAS_TOMBSTONES = 1_024;
 const TOMBSTONES_PREFIX = 253;
 const HAS_STREAM_RECORDS = 2_048;
 const STREAM_RECORDS_PREFIX = 252;
-const STREAM_RECORDS = listOf(struct({ index: INTEGER }));
+const POSITIONS = listOf(struct({ index: INTEGER }));
 const HAS_DELETIONS_KEY = 4_096;
 const DELETIONS_KEY_PREFIX = 251;
+const HAS_KEPT_TOMBSTONES = 16_384;
+const KEPT_TOMBSTONES_PREFIX = 249;
 /** The conditions that are allowed in entries of kinds 1 and 5. */
 export const CONDITIONS_OF_APPEND = HAS_EXPECTED_OFFSET | HAS_PRODUCER | HAS_FENCING_TOKEN;
 /** The conditions that are allowed in entries of kind 7. */
@@ -86,7 +89,12 @@ export const CONDITIONS_OF_STORED = CONDITIONS_OF_KAFKA | HAS_STORED_BATCH;
 export const CONDITIONS_OF_TRANSACTIONS = CONDITIONS_OF_STORED | HAS_TRANSACTION;
 /** The conditions that are allowed in entries of kind 48. */
 export const CONDITIONS_ALL =
-  CONDITIONS_OF_TRANSACTIONS | HAS_LOOKUP | HAS_TOMBSTONES | HAS_STREAM_RECORDS | HAS_DELETIONS_KEY;
+  CONDITIONS_OF_TRANSACTIONS |
+  HAS_LOOKUP |
+  HAS_TOMBSTONES |
+  HAS_STREAM_RECORDS |
+  HAS_DELETIONS_KEY |
+  HAS_KEPT_TOMBSTONES;
 
 /** See `MarkedRecords`. With these facts, applying a batch need not parse its records. */
 const TOMBSTONE_FACTS = struct({ isErasing: FLAG, isUnmarked: FLAG });
@@ -109,10 +117,12 @@ interface AppendConditions {
   readonly lookup?: IdLookup | undefined;
   readonly tombstones?: Decoded<typeof TOMBSTONE_FACTS> | undefined;
   /** The positions of the states and closing marks of HTTP streams, rising. A transaction has none. */
-  readonly streamRecords?: Decoded<typeof STREAM_RECORDS> | undefined;
+  readonly streamRecords?: Decoded<typeof POSITIONS> | undefined;
   readonly kafkaProducer?: KafkaProducerBatch | undefined;
   /** The entry has this instead of the records. Such a batch has no annotations. */
   readonly stored?: StoredBatch | undefined;
+  /** The positions of its tombstones, rising, if each replica is to mark them as erasing nothing. */
+  readonly keptTombstones?: Decoded<typeof POSITIONS> | undefined;
   readonly transaction?: Enlistment | undefined;
 }
 
@@ -227,12 +237,13 @@ function encodeConditions(batch: AppendConditions): Uint8Array {
     (annotations === undefined ? 0 : HAS_ANNOTATIONS) |
     (kafkaProducer === undefined ? 0 : HAS_KAFKA_PRODUCER) |
     (stored === undefined ? 0 : HAS_STORED_BATCH);
-  const { streamRecords } = batch;
+  const { streamRecords, keptTombstones } = batch;
   if (conditions === 0 && (transaction ?? tombstones ?? streamRecords) === undefined)
     return NO_CONDITIONS;
   const writer = new ByteWriter();
-  if (streamRecords !== undefined)
-    STREAM_RECORDS.write(writer.u8(STREAM_RECORDS_PREFIX), streamRecords);
+  if (keptTombstones !== undefined)
+    POSITIONS.write(writer.u8(KEPT_TOMBSTONES_PREFIX), keptTombstones);
+  if (streamRecords !== undefined) POSITIONS.write(writer.u8(STREAM_RECORDS_PREFIX), streamRecords);
   if (tombstones !== undefined) TOMBSTONE_FACTS.write(writer.u8(TOMBSTONES_PREFIX), tombstones);
   if (unchanged?.endsWithDeletions) FLAG.write(writer.u8(DELETIONS_KEY_PREFIX), true);
   if (lookup !== undefined) ID_LOOKUP.write(writer.u8(LOOKUP_PREFIX), lookup);
@@ -307,7 +318,8 @@ export class BatchReader {
   }
 
   read(clockUs: number): AppendCommand {
-    const streamRecords = this.#prefixed(HAS_STREAM_RECORDS, STREAM_RECORDS_PREFIX, STREAM_RECORDS);
+    const keptTombstones = this.#prefixed(HAS_KEPT_TOMBSTONES, KEPT_TOMBSTONES_PREFIX, POSITIONS);
+    const streamRecords = this.#prefixed(HAS_STREAM_RECORDS, STREAM_RECORDS_PREFIX, POSITIONS);
     const tombstones = this.#prefixed(HAS_TOMBSTONES, TOMBSTONES_PREFIX, TOMBSTONE_FACTS);
     const endsWithDeletions = this.#prefixed(HAS_DELETIONS_KEY, DELETIONS_KEY_PREFIX, FLAG);
     const lookup = this.#prefixed(HAS_LOOKUP, LOOKUP_PREFIX, ID_LOOKUP);
@@ -328,6 +340,7 @@ export class BatchReader {
     const recordCount = stored?.count ?? this.number();
     if (annotations !== undefined) checkAnnotations(annotations, recordCount);
     if (streamRecords !== undefined) checkIndexes(streamRecords, recordCount);
+    if (keptTombstones !== undefined) checkIndexes(keptTombstones, stored?.count ?? 0);
     if (recordCount === 0) throw new MalformedBytesError("An append has no records");
     if (this.#starts === NO_PLACES) this.expect(recordCount);
     if (stored === undefined) this.#records(recordCount);
@@ -343,6 +356,7 @@ export class BatchReader {
       lookup,
       tombstones,
       ...(streamRecords && { streamRecords }),
+      ...(keptTombstones && { keptTombstones }),
       kafkaProducer,
       stored,
       transaction,

@@ -485,7 +485,7 @@ function kindOfAppends(batches: readonly ProposedAppend[]): number {
 
 function kindOfAppend(batch: ProposedAppend): number {
   if (batch.lookup !== undefined || batch.tombstones !== undefined) return KIND_LOOKED_UP_APPENDS;
-  if (batch.streamRecords !== undefined) return KIND_LOOKED_UP_APPENDS;
+  if ((batch.streamRecords ?? batch.keptTombstones) !== undefined) return KIND_LOOKED_UP_APPENDS;
   if (batch.unchanged?.endsWithDeletions) return KIND_LOOKED_UP_APPENDS;
   if (batch.transaction !== undefined) return KIND_TRANSACTIONAL_APPENDS;
   if (batch.stored !== undefined) return KIND_STORED_APPENDS;

@@ -22,6 +22,12 @@ export function refusalOfCommand(
 ): ProglogError | undefined {
   if (ERASURE_COMMANDS.has(command.kind))
     return levelRefusal(hasLevel, LEVELS.heldErasure, `replicate the command "${command.kind}"`);
+  if (command.kind === "append" && command.keptTombstones !== undefined)
+    return levelRefusal(
+      hasLevel,
+      LEVELS.keptTombstones,
+      "keep a batch with null values compressed",
+    );
   if (command.kind === "keep-jobs" || command.kind === "trim-keeping")
     return levelRefusal(hasLevel, LEVELS.keptLetters, "let retention pass a dead letter");
   return command.kind === "group" ? refusalOfGroupCommand(hasLevel, command.command) : undefined;
