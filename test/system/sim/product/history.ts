@@ -142,6 +142,8 @@ export class TopicHistory {
   readonly nativeOffsets = new Set<number>();
   /** The delayed records as consumer groups get them, by the offsets of their copies. Readers see none of these. */
   copies = new Entries<Entry>();
+  /** The offsets of the jobs that have had a kept copy. */
+  readonly kept = new Set<number>();
   readonly moments: Moment[] = [];
 
   private constructor(

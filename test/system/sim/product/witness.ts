@@ -4,7 +4,7 @@ import { STREAM_STATE_PREFIX } from "../../../../src/base/partitions.ts";
 import type { LocalReplica } from "../../../../src/cluster/replicas/reconciler.ts";
 import { RecordSchema } from "../../../../src/gen/proglog/v1/record_pb.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../../../src/topics/definitions/names.ts";
-import { findCopy } from "../../../../src/topics/delays/copies.ts";
+import { findCopy, findKept } from "../../../../src/topics/delays/copies.ts";
 import { oldestOpenOf } from "../../../../src/topics/groups/lag.ts";
 import { partitionOf } from "../../../../src/topics/records/partitioning.ts";
 import { erasesKeys } from "../../../../src/topics/state/erasure-point.ts";
@@ -127,6 +127,11 @@ export class Witness {
           endOffset: moment.logEndOffset,
         });
         for (let at = 0; at < run.count; at += 1) {
+          const kept = { jobOffset: 0, distance: 0, appendTimeUs: 0, start: 0 };
+          if (findKept(run.bytes, run.starts[at] ?? 0, run.ends[at] ?? 0, kept)) {
+            topic.kept.add(kept.jobOffset);
+            continue;
+          }
           const found = { originalOffset: 0, start: run.starts[at] ?? 0 };
           const isCopy = findCopy(run.bytes, found.start, run.ends[at] ?? 0, found);
           const record = fromBinary(RecordSchema, run.bytes.subarray(found.start, run.ends[at]));

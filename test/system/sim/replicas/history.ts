@@ -1,6 +1,6 @@
 import { bytesEqual, type RecordSpans } from "../../../../src/base/bytes.ts";
 import { convertStored } from "../../../../src/storage/batches/batch-frame.ts";
-import { findCopy, isCopy } from "../../../../src/topics/delays/copies.ts";
+import { findAnyCopy, findCopy, isCopy } from "../../../../src/topics/delays/copies.ts";
 import { isMarkedTombstone } from "../../../../src/topics/records/erasing-mark.ts";
 import { findKey } from "../../../../src/topics/records/key-hash.ts";
 import type { DecodedEntry } from "../../../../src/topics/state/commands.ts";
@@ -196,10 +196,10 @@ function bodiesOf({ bytes, starts, ends }: RecordSpans, first: number, count: nu
   );
 }
 
-/** The offset and the key of a record, or of the delayed record whose copy it is. */
+/** The offset and the key of a record, or of the job whose copy it is. */
 function originalOf({ body, key, offset }: KnownRecord): Pick<KnownRecord, "offset" | "key"> {
   const copy = { originalOffset: 0, start: 0 };
-  if (!findCopy(body, 0, body.length, copy)) return { offset, key };
+  if (!findAnyCopy(body, 0, body.length, copy)) return { offset, key };
   const found = { start: 0, end: 0, isDeletion: false };
   const hasKey = findKey(body, copy.start, body.length, found);
   const ownKey = hasKey ? UTF8.decode(body.subarray(found.start, found.end)) : undefined;

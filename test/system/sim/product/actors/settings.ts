@@ -214,7 +214,7 @@ class SettingsActor implements Actor {
     stop.abort();
     await consuming;
     for (const topic of this.#partitions) {
-      const skipped = this.#workload.unhandledBelow(topic, topic.now.nextOffset);
+      const [skipped] = this.#workload.unhandledBelow(topic, topic.now.nextOffset);
       if (skipped !== undefined) world.report(`The group has skipped ${describe(skipped)}`);
     }
   }
@@ -243,7 +243,9 @@ class SettingsActor implements Actor {
     const isHeld =
       topic.whole.name === TOPIC &&
       this.#workload.recentGroups.every(({ holdsRetention }) => holdsRetention === 1);
-    const held = isHeld && this.#workload.unhandledBelow(topic, moment.firstOffset);
+    const unhandled = isHeld ? this.#workload.unhandledBelow(topic, moment.firstOffset) : [];
+    if (unhandled.length > 0) world.count("trimmed past a dead letter");
+    const held = unhandled.find(({ offset }) => !topic.kept.has(offset));
     if (held) world.report(`${topic} has removed ${describe(held)}, which its group holds`);
   }
 

@@ -100,12 +100,12 @@ export class Workload {
     );
   }
 
-  /** The first record below `endOffset` that the group must still get. */
+  /** The records below `endOffset` that the group must still get. */
   unhandledBelow(topic: TopicHistory, endOffset: number, key?: string) {
     const { firstOffset, nextOffset } = topic.now;
     return topic
       .deliveredBetween(firstOffset, endOffset)
-      .find(
+      .filter(
         (one) =>
           one.key === (key ?? one.key) &&
           !this.#handled.has(one.content) &&
@@ -139,7 +139,7 @@ export class Workload {
     const entry = fromClient(record);
     const key = groups[0]?.order === ORDER_TOTAL ? undefined : entry.key;
     const topic = this.#world.witness.named(TOPIC)[record.partition ?? 0];
-    const earlier = key !== "" && topic && this.unhandledBelow(topic, entry.offset, key);
+    const [earlier] = key !== "" && topic ? this.unhandledBelow(topic, entry.offset, key) : [];
     if (earlier) this.#world.report(`The group got ${describe(entry)} before ${describe(earlier)}`);
   }
 }
