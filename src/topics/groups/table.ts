@@ -14,7 +14,6 @@ import type {
   Settlement,
   TransactionSettlement,
 } from "./commands.ts";
-import { neededFrom } from "./dead-letters/retention.ts";
 import { changeJob, deliverJobs, type JobChanged, startLedger } from "./jobs/changes.ts";
 import { oldestOpenOf } from "./lag.ts";
 import { exceededBy, GROUPS_MAX, RESERVED_MAX, SharedLimits } from "./shared-limits.ts";
@@ -145,11 +144,6 @@ export class GroupTable {
       readyMs = Math.min(readyMs, state.soonestReadyMs(nowMs));
     }
     return readyMs;
-  }
-
-  /** The offset from which records must be kept, or undefined if no consumer group blocks retention. */
-  retainedFrom(nowUs: number): number | undefined {
-    return this.heldFrom((state) => neededFrom(state, nowUs));
   }
 
   /** The lowest offset that `offsetOf` returns for a consumer group that holds retention, if there is one. */

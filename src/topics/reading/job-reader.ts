@@ -3,10 +3,10 @@ import { firstNotBefore } from "../../base/search.ts";
 import { KIB, toOffset } from "../../base/units.ts";
 import { type FoundKept, findKept } from "../delays/copies.ts";
 import type { KeptRun } from "../delays/kept-jobs.ts";
-import type { PartitionReader } from "../reading/reader.ts";
 import type { ReadLimits, RecordRun, ScatteredLimits, ScatteredRecords } from "../records/reads.ts";
 import { emptyRun, HIDDEN, select } from "../records/runs.ts";
 import type { PartitionState } from "../state/partition-state.ts";
+import type { PartitionReader } from "./reader.ts";
 
 /** One read normally gets all copies of a run. */
 const READ_BYTES_MAX = 128 * KIB;
