@@ -55,7 +55,11 @@ export async function deleteKeys(call) {
         failureOf,
     });
     if (options.erase) {
-        const request = new ByteWriter().u8(/* ERASE_DELETED_KEYS_REQUEST_TOPIC_TAG */ 0x0a).text(topic).finish();
+        const tag = isPrefix
+            ? /* ERASE_DELETED_KEYS_REQUEST_KEY_PREFIX_TAG */ 0x22
+            : /* ERASE_DELETED_KEYS_REQUEST_KEY_TAG */ 0x1a;
+        const named = new ByteWriter().u8(/* ERASE_DELETED_KEYS_REQUEST_TOPIC_TAG */ 0x0a).text(topic);
+        const request = named.u8(tag).sized(key).finish();
         const erase = () => calls.call("TopicService/EraseDeletedKeys", request, signal, ERASURE_CALL_MS);
         await withRetries(calls, Number.POSITIVE_INFINITY, signal, () => true, erase);
     }

@@ -82,7 +82,6 @@ async function refuseCompacted(topic) {
     const request = {
         topic: name,
         consistency: "READ_CONSISTENCY_COMMITTED",
-        includePartitions: true,
     };
     // If this call fails, the append reports the cause or outlasts it.
     const found = await new AdminCalls(log).once("TopicService/GetTopic", request).catch(() => { });

@@ -255,7 +255,7 @@ export type DeleteKeysOptions = ({
 }) & {
     /**
      * Erases the records now, and waits until no replica has them in any file, or until `signal` aborts. This needs the permission
-     * `manage`. In a topic that keeps the history of deleted keys, it fails with `ERASURE_OFF`.
+     * `delete` on the whole topic. In a topic that keeps the history of deleted keys, it fails with `ERASURE_OFF`.
      */
     readonly erase?: boolean | undefined;
     readonly signal?: AbortSignal;

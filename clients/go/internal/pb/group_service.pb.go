@@ -633,6 +633,7 @@ type GroupSettings struct {
 	MaxConcurrency    *uint32                `protobuf:"varint,14,opt,name=max_concurrency,json=maxConcurrency,proto3,oneof" json:"max_concurrency,omitempty"`
 	MaxRate           *uint32                `protobuf:"varint,15,opt,name=max_rate,json=maxRate,proto3,oneof" json:"max_rate,omitempty"`
 	RatePeriod        *durationpb.Duration   `protobuf:"bytes,16,opt,name=rate_period,json=ratePeriod,proto3" json:"rate_period,omitempty"`
+	SkipTombstones    *bool                  `protobuf:"varint,17,opt,name=skip_tombstones,json=skipTombstones,proto3,oneof" json:"skip_tombstones,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -777,6 +778,13 @@ func (x *GroupSettings) GetRatePeriod() *durationpb.Duration {
 		return x.RatePeriod
 	}
 	return nil
+}
+
+func (x *GroupSettings) GetSkipTombstones() bool {
+	if x != nil && x.SkipTombstones != nil {
+		return *x.SkipTombstones
+	}
+	return false
 }
 
 type GroupStatus struct {
@@ -1000,10 +1008,11 @@ type CreateGroupRequest struct {
 	//	*CreateGroupRequest_Offset
 	//	*CreateGroupRequest_LastRecords
 	//	*CreateGroupRequest_AppendTimeUnixUs
-	Start             isCreateGroupRequest_Start `protobuf_oneof:"start"`
-	TopicId           uint64                     `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	Settings          *GroupSettings             `protobuf:"bytes,7,opt,name=settings,proto3" json:"settings,omitempty"`
-	IncludePartitions bool                       `protobuf:"varint,8,opt,name=include_partitions,json=includePartitions,proto3" json:"include_partitions,omitempty"`
+	Start    isCreateGroupRequest_Start `protobuf_oneof:"start"`
+	TopicId  uint64                     `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Settings *GroupSettings             `protobuf:"bytes,7,opt,name=settings,proto3" json:"settings,omitempty"`
+	// Deprecated: Marked as deprecated in proglog_go/group_service.proto.
+	IncludePartitions bool `protobuf:"varint,8,opt,name=include_partitions,json=includePartitions,proto3" json:"include_partitions,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1100,6 +1109,7 @@ func (x *CreateGroupRequest) GetSettings() *GroupSettings {
 	return nil
 }
 
+// Deprecated: Marked as deprecated in proglog_go/group_service.proto.
 func (x *CreateGroupRequest) GetIncludePartitions() bool {
 	if x != nil {
 		return x.IncludePartitions
@@ -1178,8 +1188,9 @@ type GetGroupRequest struct {
 	Topic             string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Group             string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
 	IncludeLagHistory bool                   `protobuf:"varint,3,opt,name=include_lag_history,json=includeLagHistory,proto3" json:"include_lag_history,omitempty"`
-	IncludePartitions bool                   `protobuf:"varint,4,opt,name=include_partitions,json=includePartitions,proto3" json:"include_partitions,omitempty"`
-	IncludeActivity   bool                   `protobuf:"varint,5,opt,name=include_activity,json=includeActivity,proto3" json:"include_activity,omitempty"`
+	// Deprecated: Marked as deprecated in proglog_go/group_service.proto.
+	IncludePartitions bool `protobuf:"varint,4,opt,name=include_partitions,json=includePartitions,proto3" json:"include_partitions,omitempty"`
+	IncludeActivity   bool `protobuf:"varint,5,opt,name=include_activity,json=includeActivity,proto3" json:"include_activity,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1235,6 +1246,7 @@ func (x *GetGroupRequest) GetIncludeLagHistory() bool {
 	return false
 }
 
+// Deprecated: Marked as deprecated in proglog_go/group_service.proto.
 func (x *GetGroupRequest) GetIncludePartitions() bool {
 	if x != nil {
 		return x.IncludePartitions
@@ -1458,12 +1470,13 @@ func (x *GroupMember) GetInFlightRecords() uint32 {
 }
 
 type ListGroupsRequest struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	Topic             string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	PageSize          int32                  `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	PageToken         string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	IncludePartitions bool                   `protobuf:"varint,4,opt,name=include_partitions,json=includePartitions,proto3" json:"include_partitions,omitempty"`
-	IncludeActivity   bool                   `protobuf:"varint,5,opt,name=include_activity,json=includeActivity,proto3" json:"include_activity,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Topic     string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	PageSize  int32                  `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// Deprecated: Marked as deprecated in proglog_go/group_service.proto.
+	IncludePartitions bool `protobuf:"varint,4,opt,name=include_partitions,json=includePartitions,proto3" json:"include_partitions,omitempty"`
+	IncludeActivity   bool `protobuf:"varint,5,opt,name=include_activity,json=includeActivity,proto3" json:"include_activity,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1519,6 +1532,7 @@ func (x *ListGroupsRequest) GetPageToken() string {
 	return ""
 }
 
+// Deprecated: Marked as deprecated in proglog_go/group_service.proto.
 func (x *ListGroupsRequest) GetIncludePartitions() bool {
 	if x != nil {
 		return x.IncludePartitions
@@ -2516,13 +2530,14 @@ func (*DeleteKafkaOffsetsResponse) Descriptor() ([]byte, []int) {
 }
 
 type UpdateGroupRequest struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	Topic             string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	Group             string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
-	Settings          *GroupSettings         `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"`
-	UpdateMask        *fieldmaskpb.FieldMask `protobuf:"bytes,4,opt,name=update_mask,json=updateMask,proto3" json:"update_mask,omitempty"`
-	TopicId           uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	IncludePartitions bool                   `protobuf:"varint,8,opt,name=include_partitions,json=includePartitions,proto3" json:"include_partitions,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Topic      string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Group      string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	Settings   *GroupSettings         `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"`
+	UpdateMask *fieldmaskpb.FieldMask `protobuf:"bytes,4,opt,name=update_mask,json=updateMask,proto3" json:"update_mask,omitempty"`
+	TopicId    uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Deprecated: Marked as deprecated in proglog_go/group_service.proto.
+	IncludePartitions bool `protobuf:"varint,8,opt,name=include_partitions,json=includePartitions,proto3" json:"include_partitions,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2592,6 +2607,7 @@ func (x *UpdateGroupRequest) GetTopicId() uint64 {
 	return 0
 }
 
+// Deprecated: Marked as deprecated in proglog_go/group_service.proto.
 func (x *UpdateGroupRequest) GetIncludePartitions() bool {
 	if x != nil {
 		return x.IncludePartitions
@@ -3504,11 +3520,12 @@ type MoveGroupRequest struct {
 	//	*MoveGroupRequest_Offset
 	//	*MoveGroupRequest_LastRecords
 	//	*MoveGroupRequest_AppendTimeUnixUs
-	Start             isMoveGroupRequest_Start `protobuf_oneof:"start"`
-	TopicId           uint64                   `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	IncludePartitions bool                     `protobuf:"varint,8,opt,name=include_partitions,json=includePartitions,proto3" json:"include_partitions,omitempty"`
-	SkipUnfinished    bool                     `protobuf:"varint,9,opt,name=skip_unfinished,json=skipUnfinished,proto3" json:"skip_unfinished,omitempty"`
-	ValidateOnly      bool                     `protobuf:"varint,10,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	Start   isMoveGroupRequest_Start `protobuf_oneof:"start"`
+	TopicId uint64                   `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Deprecated: Marked as deprecated in proglog_go/group_service.proto.
+	IncludePartitions bool `protobuf:"varint,8,opt,name=include_partitions,json=includePartitions,proto3" json:"include_partitions,omitempty"`
+	SkipUnfinished    bool `protobuf:"varint,9,opt,name=skip_unfinished,json=skipUnfinished,proto3" json:"skip_unfinished,omitempty"`
+	ValidateOnly      bool `protobuf:"varint,10,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -3598,6 +3615,7 @@ func (x *MoveGroupRequest) GetTopicId() uint64 {
 	return 0
 }
 
+// Deprecated: Marked as deprecated in proglog_go/group_service.proto.
 func (x *MoveGroupRequest) GetIncludePartitions() bool {
 	if x != nil {
 		return x.IncludePartitions
@@ -3878,13 +3896,14 @@ func (x *AsideRecord) GetIdentity() string {
 }
 
 type ListAsideRequest struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	Topic             string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	Group             string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
-	PageSize          int32                  `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	PageToken         string                 `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	IncludeRecords    bool                   `protobuf:"varint,5,opt,name=include_records,json=includeRecords,proto3" json:"include_records,omitempty"`
-	IncludePartitions bool                   `protobuf:"varint,6,opt,name=include_partitions,json=includePartitions,proto3" json:"include_partitions,omitempty"`
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Topic          string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Group          string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	PageSize       int32                  `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken      string                 `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	IncludeRecords bool                   `protobuf:"varint,5,opt,name=include_records,json=includeRecords,proto3" json:"include_records,omitempty"`
+	// Deprecated: Marked as deprecated in proglog_go/group_service.proto.
+	IncludePartitions bool `protobuf:"varint,6,opt,name=include_partitions,json=includePartitions,proto3" json:"include_partitions,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -3954,6 +3973,7 @@ func (x *ListAsideRequest) GetIncludeRecords() bool {
 	return false
 }
 
+// Deprecated: Marked as deprecated in proglog_go/group_service.proto.
 func (x *ListAsideRequest) GetIncludePartitions() bool {
 	if x != nil {
 		return x.IncludePartitions
@@ -6325,7 +6345,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x06status\x18\x02 \x01(\v2\x17.proglog_go.GroupStatusR\x06status\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12\x18\n" +
 	"\amissing\x18\x04 \x01(\bR\amissing\x12'\n" +
-	"\x0fsettings_differ\x18\x05 \x01(\bR\x0esettingsDiffer\"\xcd\a\n" +
+	"\x0fsettings_differ\x18\x05 \x01(\bR\x0esettingsDiffer\"\x8f\b\n" +
 	"\rGroupSettings\x12,\n" +
 	"\x05order\x18\x01 \x01(\x0e2\x16.proglog_go.GroupOrderR\x05order\x12/\n" +
 	"\x05lease\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x05lease\x12&\n" +
@@ -6345,7 +6365,9 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x0fmax_concurrency\x18\x0e \x01(\rH\bR\x0emaxConcurrency\x88\x01\x01\x12\x1e\n" +
 	"\bmax_rate\x18\x0f \x01(\rH\tR\amaxRate\x88\x01\x01\x12:\n" +
 	"\vrate_period\x18\x10 \x01(\v2\x19.google.protobuf.DurationR\n" +
-	"ratePeriodB\x0f\n" +
+	"ratePeriod\x12,\n" +
+	"\x0fskip_tombstones\x18\x11 \x01(\bH\n" +
+	"R\x0eskipTombstones\x88\x01\x01B\x0f\n" +
 	"\r_max_attemptsB\x13\n" +
 	"\x11_max_open_recordsB\x14\n" +
 	"\x12_max_aside_recordsB\x12\n" +
@@ -6355,7 +6377,8 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\a_pausedB\x0f\n" +
 	"\r_max_expiriesB\x12\n" +
 	"\x10_max_concurrencyB\v\n" +
-	"\t_max_rate\"\xb9\b\n" +
+	"\t_max_rateB\x12\n" +
+	"\x10_skip_tombstones\"\xb9\b\n" +
 	"\vGroupStatus\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x1f\n" +
 	"\vlag_records\x18\x02 \x01(\x04R\n" +
@@ -6387,7 +6410,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x10_blocking_offsetB\x12\n" +
 	"\x10_blocked_recordsB\x12\n" +
 	"\x10_delayed_recordsB\x19\n" +
-	"\x17_blocking_aside_records\"\xba\x02\n" +
+	"\x17_blocking_aside_records\"\xbe\x02\n" +
 	"\x12CreateGroupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x18\n" +
@@ -6395,16 +6418,16 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\flast_records\x18\x04 \x01(\x04H\x00R\vlastRecords\x12/\n" +
 	"\x13append_time_unix_us\x18\x05 \x01(\x03H\x00R\x10appendTimeUnixUs\x12\x19\n" +
 	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x125\n" +
-	"\bsettings\x18\a \x01(\v2\x19.proglog_go.GroupSettingsR\bsettings\x12-\n" +
-	"\x12include_partitions\x18\b \x01(\bR\x11includePartitionsB\a\n" +
+	"\bsettings\x18\a \x01(\v2\x19.proglog_go.GroupSettingsR\bsettings\x121\n" +
+	"\x12include_partitions\x18\b \x01(\bB\x02\x18\x01R\x11includePartitionsB\a\n" +
 	"\x05start\">\n" +
 	"\x13CreateGroupResponse\x12'\n" +
-	"\x05group\x18\x01 \x01(\v2\x11.proglog_go.GroupR\x05group\"\xc7\x01\n" +
+	"\x05group\x18\x01 \x01(\v2\x11.proglog_go.GroupR\x05group\"\xcb\x01\n" +
 	"\x0fGetGroupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12.\n" +
-	"\x13include_lag_history\x18\x03 \x01(\bR\x11includeLagHistory\x12-\n" +
-	"\x12include_partitions\x18\x04 \x01(\bR\x11includePartitions\x12)\n" +
+	"\x13include_lag_history\x18\x03 \x01(\bR\x11includeLagHistory\x121\n" +
+	"\x12include_partitions\x18\x04 \x01(\bB\x02\x18\x01R\x11includePartitions\x12)\n" +
 	"\x10include_activity\x18\x05 \x01(\bR\x0fincludeActivity\"\xa7\x01\n" +
 	"\x10GetGroupResponse\x12'\n" +
 	"\x05group\x18\x01 \x01(\v2\x11.proglog_go.GroupR\x05group\x121\n" +
@@ -6421,13 +6444,13 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\f_lag_records\"M\n" +
 	"\vGroupMember\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
-	"\x11in_flight_records\x18\x02 \x01(\rR\x0finFlightRecords\"\xbf\x01\n" +
+	"\x11in_flight_records\x18\x02 \x01(\rR\x0finFlightRecords\"\xc3\x01\n" +
 	"\x11ListGroupsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x03 \x01(\tR\tpageToken\x12-\n" +
-	"\x12include_partitions\x18\x04 \x01(\bR\x11includePartitions\x12)\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\x121\n" +
+	"\x12include_partitions\x18\x04 \x01(\bB\x02\x18\x01R\x11includePartitions\x12)\n" +
 	"\x10include_activity\x18\x05 \x01(\bR\x0fincludeActivity\"\xb9\x01\n" +
 	"\x12ListGroupsResponse\x12)\n" +
 	"\x06groups\x18\x01 \x03(\v2\x11.proglog_go.GroupR\x06groups\x12&\n" +
@@ -6523,15 +6546,15 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x19\n" +
 	"\btopic_id\x18\x03 \x01(\x04R\atopicId\"\x1c\n" +
-	"\x1aDeleteKafkaOffsetsResponse\"\xfe\x01\n" +
+	"\x1aDeleteKafkaOffsetsResponse\"\x82\x02\n" +
 	"\x12UpdateGroupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x125\n" +
 	"\bsettings\x18\x03 \x01(\v2\x19.proglog_go.GroupSettingsR\bsettings\x12;\n" +
 	"\vupdate_mask\x18\x04 \x01(\v2\x1a.google.protobuf.FieldMaskR\n" +
 	"updateMask\x12\x19\n" +
-	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12-\n" +
-	"\x12include_partitions\x18\b \x01(\bR\x11includePartitions\">\n" +
+	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x121\n" +
+	"\x12include_partitions\x18\b \x01(\bB\x02\x18\x01R\x11includePartitions\">\n" +
 	"\x13UpdateGroupResponse\x12'\n" +
 	"\x05group\x18\x01 \x01(\v2\x11.proglog_go.GroupR\x05group\"[\n" +
 	"\x12DeleteGroupRequest\x12\x14\n" +
@@ -6611,15 +6634,15 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12.\n" +
-	"\x06leader\x18\x04 \x01(\v2\x16.proglog_go.LeaderHintR\x06leader\"\xcf\x02\n" +
+	"\x06leader\x18\x04 \x01(\v2\x16.proglog_go.LeaderHintR\x06leader\"\xd3\x02\n" +
 	"\x10MoveGroupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x18\n" +
 	"\x06offset\x18\x03 \x01(\x04H\x00R\x06offset\x12#\n" +
 	"\flast_records\x18\x04 \x01(\x04H\x00R\vlastRecords\x12/\n" +
 	"\x13append_time_unix_us\x18\x05 \x01(\x03H\x00R\x10appendTimeUnixUs\x12\x19\n" +
-	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12-\n" +
-	"\x12include_partitions\x18\b \x01(\bR\x11includePartitions\x12'\n" +
+	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x121\n" +
+	"\x12include_partitions\x18\b \x01(\bB\x02\x18\x01R\x11includePartitions\x12'\n" +
 	"\x0fskip_unfinished\x18\t \x01(\bR\x0eskipUnfinished\x12#\n" +
 	"\rvalidate_only\x18\n" +
 	" \x01(\bR\fvalidateOnlyB\a\n" +
@@ -6651,15 +6674,15 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\n" +
 	"_partitionB\x14\n" +
 	"\x12_fail_time_unix_usB\x13\n" +
-	"\x11_due_time_unix_us\"\xd2\x01\n" +
+	"\x11_due_time_unix_us\"\xd6\x01\n" +
 	"\x10ListAsideRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1b\n" +
 	"\tpage_size\x18\x03 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x04 \x01(\tR\tpageToken\x12'\n" +
-	"\x0finclude_records\x18\x05 \x01(\bR\x0eincludeRecords\x12-\n" +
-	"\x12include_partitions\x18\x06 \x01(\bR\x11includePartitions\"n\n" +
+	"\x0finclude_records\x18\x05 \x01(\bR\x0eincludeRecords\x121\n" +
+	"\x12include_partitions\x18\x06 \x01(\bB\x02\x18\x01R\x11includePartitions\"n\n" +
 	"\x11ListAsideResponse\x121\n" +
 	"\arecords\x18\x01 \x03(\v2\x17.proglog_go.AsideRecordR\arecords\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x9f\x01\n" +

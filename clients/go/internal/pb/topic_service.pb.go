@@ -134,6 +134,7 @@ const (
 	KeyErasureWait_KEY_ERASURE_WAIT_DUE_TIME    KeyErasureWait = 3
 	KeyErasureWait_KEY_ERASURE_WAIT_TRANSACTION KeyErasureWait = 4
 	KeyErasureWait_KEY_ERASURE_WAIT_ARCHIVE     KeyErasureWait = 5
+	KeyErasureWait_KEY_ERASURE_WAIT_JOB         KeyErasureWait = 6
 )
 
 // Enum value maps for KeyErasureWait.
@@ -145,6 +146,7 @@ var (
 		3: "KEY_ERASURE_WAIT_DUE_TIME",
 		4: "KEY_ERASURE_WAIT_TRANSACTION",
 		5: "KEY_ERASURE_WAIT_ARCHIVE",
+		6: "KEY_ERASURE_WAIT_JOB",
 	}
 	KeyErasureWait_value = map[string]int32{
 		"KEY_ERASURE_WAIT_UNSPECIFIED": 0,
@@ -153,6 +155,7 @@ var (
 		"KEY_ERASURE_WAIT_DUE_TIME":    3,
 		"KEY_ERASURE_WAIT_TRANSACTION": 4,
 		"KEY_ERASURE_WAIT_ARCHIVE":     5,
+		"KEY_ERASURE_WAIT_JOB":         6,
 	}
 )
 
@@ -670,6 +673,7 @@ type KeyErasureStatus struct {
 	WaitingFor        KeyErasureWait         `protobuf:"varint,3,opt,name=waiting_for,json=waitingFor,proto3,enum=proglog_go.KeyErasureWait" json:"waiting_for,omitempty"`
 	DueTimeUnixUs     *int64                 `protobuf:"varint,4,opt,name=due_time_unix_us,json=dueTimeUnixUs,proto3,oneof" json:"due_time_unix_us,omitempty"`
 	RewritingServers  []string               `protobuf:"bytes,5,rep,name=rewriting_servers,json=rewritingServers,proto3" json:"rewriting_servers,omitempty"`
+	UnfinishedJobs    []*UnfinishedJob       `protobuf:"bytes,6,rep,name=unfinished_jobs,json=unfinishedJobs,proto3" json:"unfinished_jobs,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -739,6 +743,65 @@ func (x *KeyErasureStatus) GetRewritingServers() []string {
 	return nil
 }
 
+func (x *KeyErasureStatus) GetUnfinishedJobs() []*UnfinishedJob {
+	if x != nil {
+		return x.UnfinishedJobs
+	}
+	return nil
+}
+
+type UnfinishedJob struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	JobId         string                 `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnfinishedJob) Reset() {
+	*x = UnfinishedJob{}
+	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnfinishedJob) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnfinishedJob) ProtoMessage() {}
+
+func (x *UnfinishedJob) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnfinishedJob.ProtoReflect.Descriptor instead.
+func (*UnfinishedJob) Descriptor() ([]byte, []int) {
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *UnfinishedJob) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *UnfinishedJob) GetJobId() string {
+	if x != nil {
+		return x.JobId
+	}
+	return ""
+}
+
 type TransactionSummary struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Count           uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
@@ -750,7 +813,7 @@ type TransactionSummary struct {
 
 func (x *TransactionSummary) Reset() {
 	*x = TransactionSummary{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -762,7 +825,7 @@ func (x *TransactionSummary) String() string {
 func (*TransactionSummary) ProtoMessage() {}
 
 func (x *TransactionSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -775,7 +838,7 @@ func (x *TransactionSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionSummary.ProtoReflect.Descriptor instead.
 func (*TransactionSummary) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{5}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TransactionSummary) GetCount() uint32 {
@@ -812,7 +875,7 @@ type ArchiveVerification struct {
 
 func (x *ArchiveVerification) Reset() {
 	*x = ArchiveVerification{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -824,7 +887,7 @@ func (x *ArchiveVerification) String() string {
 func (*ArchiveVerification) ProtoMessage() {}
 
 func (x *ArchiveVerification) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -837,7 +900,7 @@ func (x *ArchiveVerification) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveVerification.ProtoReflect.Descriptor instead.
 func (*ArchiveVerification) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{6}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ArchiveVerification) GetKnown() bool {
@@ -885,7 +948,7 @@ type DamagedRange struct {
 
 func (x *DamagedRange) Reset() {
 	*x = DamagedRange{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -897,7 +960,7 @@ func (x *DamagedRange) String() string {
 func (*DamagedRange) ProtoMessage() {}
 
 func (x *DamagedRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -910,7 +973,7 @@ func (x *DamagedRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedRange.ProtoReflect.Descriptor instead.
 func (*DamagedRange) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{7}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DamagedRange) GetFirstOffset() uint64 {
@@ -939,7 +1002,7 @@ type DeduplicationStatus struct {
 
 func (x *DeduplicationStatus) Reset() {
 	*x = DeduplicationStatus{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -951,7 +1014,7 @@ func (x *DeduplicationStatus) String() string {
 func (*DeduplicationStatus) ProtoMessage() {}
 
 func (x *DeduplicationStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -964,7 +1027,7 @@ func (x *DeduplicationStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeduplicationStatus.ProtoReflect.Descriptor instead.
 func (*DeduplicationStatus) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{8}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DeduplicationStatus) GetIds() uint64 {
@@ -1008,7 +1071,7 @@ type CompactionStatus struct {
 
 func (x *CompactionStatus) Reset() {
 	*x = CompactionStatus{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1020,7 +1083,7 @@ func (x *CompactionStatus) String() string {
 func (*CompactionStatus) ProtoMessage() {}
 
 func (x *CompactionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1033,7 +1096,7 @@ func (x *CompactionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactionStatus.ProtoReflect.Descriptor instead.
 func (*CompactionStatus) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{9}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CompactionStatus) GetCleanOffset() uint64 {
@@ -1082,7 +1145,7 @@ type CreateTopicRequest struct {
 
 func (x *CreateTopicRequest) Reset() {
 	*x = CreateTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1094,7 +1157,7 @@ func (x *CreateTopicRequest) String() string {
 func (*CreateTopicRequest) ProtoMessage() {}
 
 func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1107,7 +1170,7 @@ func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicRequest.ProtoReflect.Descriptor instead.
 func (*CreateTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{10}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CreateTopicRequest) GetTopic() string {
@@ -1140,7 +1203,7 @@ type CreateTopicResponse struct {
 
 func (x *CreateTopicResponse) Reset() {
 	*x = CreateTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1152,7 +1215,7 @@ func (x *CreateTopicResponse) String() string {
 func (*CreateTopicResponse) ProtoMessage() {}
 
 func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1165,7 +1228,7 @@ func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicResponse.ProtoReflect.Descriptor instead.
 func (*CreateTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{11}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CreateTopicResponse) GetTopic() *Topic {
@@ -1176,17 +1239,18 @@ func (x *CreateTopicResponse) GetTopic() *Topic {
 }
 
 type GetTopicRequest struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	Topic             string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	Consistency       ReadConsistency        `protobuf:"varint,2,opt,name=consistency,proto3,enum=proglog_go.ReadConsistency" json:"consistency,omitempty"`
-	IncludePartitions bool                   `protobuf:"varint,3,opt,name=include_partitions,json=includePartitions,proto3" json:"include_partitions,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Topic       string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Consistency ReadConsistency        `protobuf:"varint,2,opt,name=consistency,proto3,enum=proglog_go.ReadConsistency" json:"consistency,omitempty"`
+	// Deprecated: Marked as deprecated in proglog_go/topic_service.proto.
+	IncludePartitions bool `protobuf:"varint,3,opt,name=include_partitions,json=includePartitions,proto3" json:"include_partitions,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
 
 func (x *GetTopicRequest) Reset() {
 	*x = GetTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1198,7 +1262,7 @@ func (x *GetTopicRequest) String() string {
 func (*GetTopicRequest) ProtoMessage() {}
 
 func (x *GetTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1211,7 +1275,7 @@ func (x *GetTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicRequest.ProtoReflect.Descriptor instead.
 func (*GetTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{12}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetTopicRequest) GetTopic() string {
@@ -1228,6 +1292,7 @@ func (x *GetTopicRequest) GetConsistency() ReadConsistency {
 	return ReadConsistency_READ_CONSISTENCY_UNSPECIFIED
 }
 
+// Deprecated: Marked as deprecated in proglog_go/topic_service.proto.
 func (x *GetTopicRequest) GetIncludePartitions() bool {
 	if x != nil {
 		return x.IncludePartitions
@@ -1246,7 +1311,7 @@ type GetTopicResponse struct {
 
 func (x *GetTopicResponse) Reset() {
 	*x = GetTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1258,7 +1323,7 @@ func (x *GetTopicResponse) String() string {
 func (*GetTopicResponse) ProtoMessage() {}
 
 func (x *GetTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1271,7 +1336,7 @@ func (x *GetTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicResponse.ProtoReflect.Descriptor instead.
 func (*GetTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{13}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetTopicResponse) GetTopic() *Topic {
@@ -1306,7 +1371,7 @@ type ListTopicsRequest struct {
 
 func (x *ListTopicsRequest) Reset() {
 	*x = ListTopicsRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1318,7 +1383,7 @@ func (x *ListTopicsRequest) String() string {
 func (*ListTopicsRequest) ProtoMessage() {}
 
 func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1331,7 +1396,7 @@ func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{14}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListTopicsRequest) GetPageSize() int32 {
@@ -1365,7 +1430,7 @@ type ListTopicsResponse struct {
 
 func (x *ListTopicsResponse) Reset() {
 	*x = ListTopicsResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1377,7 +1442,7 @@ func (x *ListTopicsResponse) String() string {
 func (*ListTopicsResponse) ProtoMessage() {}
 
 func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1390,7 +1455,7 @@ func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{15}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListTopicsResponse) GetTopics() []*Topic {
@@ -1419,7 +1484,7 @@ type UpdateTopicRequest struct {
 
 func (x *UpdateTopicRequest) Reset() {
 	*x = UpdateTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1431,7 +1496,7 @@ func (x *UpdateTopicRequest) String() string {
 func (*UpdateTopicRequest) ProtoMessage() {}
 
 func (x *UpdateTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1444,7 +1509,7 @@ func (x *UpdateTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTopicRequest.ProtoReflect.Descriptor instead.
 func (*UpdateTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{16}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *UpdateTopicRequest) GetTopic() string {
@@ -1484,7 +1549,7 @@ type UpdateTopicResponse struct {
 
 func (x *UpdateTopicResponse) Reset() {
 	*x = UpdateTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1496,7 +1561,7 @@ func (x *UpdateTopicResponse) String() string {
 func (*UpdateTopicResponse) ProtoMessage() {}
 
 func (x *UpdateTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1509,7 +1574,7 @@ func (x *UpdateTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTopicResponse.ProtoReflect.Descriptor instead.
 func (*UpdateTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{17}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *UpdateTopicResponse) GetTopic() *Topic {
@@ -1531,7 +1596,7 @@ type AddPartitionsRequest struct {
 
 func (x *AddPartitionsRequest) Reset() {
 	*x = AddPartitionsRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1543,7 +1608,7 @@ func (x *AddPartitionsRequest) String() string {
 func (*AddPartitionsRequest) ProtoMessage() {}
 
 func (x *AddPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1556,7 +1621,7 @@ func (x *AddPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*AddPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{18}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AddPartitionsRequest) GetTopic() string {
@@ -1596,7 +1661,7 @@ type AddPartitionsResponse struct {
 
 func (x *AddPartitionsResponse) Reset() {
 	*x = AddPartitionsResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1608,7 +1673,7 @@ func (x *AddPartitionsResponse) String() string {
 func (*AddPartitionsResponse) ProtoMessage() {}
 
 func (x *AddPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1621,7 +1686,7 @@ func (x *AddPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*AddPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{19}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AddPartitionsResponse) GetPreviousPartitions() uint32 {
@@ -1641,7 +1706,7 @@ type DeleteTopicRequest struct {
 
 func (x *DeleteTopicRequest) Reset() {
 	*x = DeleteTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1653,7 +1718,7 @@ func (x *DeleteTopicRequest) String() string {
 func (*DeleteTopicRequest) ProtoMessage() {}
 
 func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1666,7 +1731,7 @@ func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{20}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DeleteTopicRequest) GetTopic() string {
@@ -1692,7 +1757,7 @@ type DeleteTopicResponse struct {
 
 func (x *DeleteTopicResponse) Reset() {
 	*x = DeleteTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1704,7 +1769,7 @@ func (x *DeleteTopicResponse) String() string {
 func (*DeleteTopicResponse) ProtoMessage() {}
 
 func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1717,7 +1782,7 @@ func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{21}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DeleteTopicResponse) GetUnarchivedPartitions() []string {
@@ -1728,17 +1793,18 @@ func (x *DeleteTopicResponse) GetUnarchivedPartitions() []string {
 }
 
 type TrimTopicRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	BeforeOffset  uint64                 `protobuf:"varint,2,opt,name=before_offset,json=beforeOffset,proto3" json:"before_offset,omitempty"`
-	TopicId       uint64                 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state               protoimpl.MessageState `protogen:"open.v1"`
+	Topic               string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	BeforeOffset        uint64                 `protobuf:"varint,2,opt,name=before_offset,json=beforeOffset,proto3" json:"before_offset,omitempty"`
+	TopicId             uint64                 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	PreviewBeforeOffset *uint64                `protobuf:"varint,4,opt,name=preview_before_offset,json=previewBeforeOffset,proto3,oneof" json:"preview_before_offset,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *TrimTopicRequest) Reset() {
 	*x = TrimTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1750,7 +1816,7 @@ func (x *TrimTopicRequest) String() string {
 func (*TrimTopicRequest) ProtoMessage() {}
 
 func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1763,7 +1829,7 @@ func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimTopicRequest.ProtoReflect.Descriptor instead.
 func (*TrimTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{22}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TrimTopicRequest) GetTopic() string {
@@ -1787,16 +1853,24 @@ func (x *TrimTopicRequest) GetTopicId() uint64 {
 	return 0
 }
 
+func (x *TrimTopicRequest) GetPreviewBeforeOffset() uint64 {
+	if x != nil && x.PreviewBeforeOffset != nil {
+		return *x.PreviewBeforeOffset
+	}
+	return 0
+}
+
 type TrimTopicResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	FirstOffset   uint64                 `protobuf:"varint,1,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
+	DroppedJobs   *uint64                `protobuf:"varint,2,opt,name=dropped_jobs,json=droppedJobs,proto3,oneof" json:"dropped_jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TrimTopicResponse) Reset() {
 	*x = TrimTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1808,7 +1882,7 @@ func (x *TrimTopicResponse) String() string {
 func (*TrimTopicResponse) ProtoMessage() {}
 
 func (x *TrimTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1821,7 +1895,7 @@ func (x *TrimTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimTopicResponse.ProtoReflect.Descriptor instead.
 func (*TrimTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{23}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TrimTopicResponse) GetFirstOffset() uint64 {
@@ -1831,17 +1905,26 @@ func (x *TrimTopicResponse) GetFirstOffset() uint64 {
 	return 0
 }
 
+func (x *TrimTopicResponse) GetDroppedJobs() uint64 {
+	if x != nil && x.DroppedJobs != nil {
+		return *x.DroppedJobs
+	}
+	return 0
+}
+
 type EraseDeletedKeysRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	TopicId       uint64                 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Key           []byte                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	KeyPrefix     []byte                 `protobuf:"bytes,4,opt,name=key_prefix,json=keyPrefix,proto3" json:"key_prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EraseDeletedKeysRequest) Reset() {
 	*x = EraseDeletedKeysRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1853,7 +1936,7 @@ func (x *EraseDeletedKeysRequest) String() string {
 func (*EraseDeletedKeysRequest) ProtoMessage() {}
 
 func (x *EraseDeletedKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1866,7 +1949,7 @@ func (x *EraseDeletedKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseDeletedKeysRequest.ProtoReflect.Descriptor instead.
 func (*EraseDeletedKeysRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{24}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *EraseDeletedKeysRequest) GetTopic() string {
@@ -1883,6 +1966,20 @@ func (x *EraseDeletedKeysRequest) GetTopicId() uint64 {
 	return 0
 }
 
+func (x *EraseDeletedKeysRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *EraseDeletedKeysRequest) GetKeyPrefix() []byte {
+	if x != nil {
+		return x.KeyPrefix
+	}
+	return nil
+}
+
 type EraseDeletedKeysResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1891,7 +1988,7 @@ type EraseDeletedKeysResponse struct {
 
 func (x *EraseDeletedKeysResponse) Reset() {
 	*x = EraseDeletedKeysResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1903,7 +2000,7 @@ func (x *EraseDeletedKeysResponse) String() string {
 func (*EraseDeletedKeysResponse) ProtoMessage() {}
 
 func (x *EraseDeletedKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1916,7 +2013,7 @@ func (x *EraseDeletedKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseDeletedKeysResponse.ProtoReflect.Descriptor instead.
 func (*EraseDeletedKeysResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{25}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{26}
 }
 
 type FindOffsetRequest struct {
@@ -1934,7 +2031,7 @@ type FindOffsetRequest struct {
 
 func (x *FindOffsetRequest) Reset() {
 	*x = FindOffsetRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1946,7 +2043,7 @@ func (x *FindOffsetRequest) String() string {
 func (*FindOffsetRequest) ProtoMessage() {}
 
 func (x *FindOffsetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1959,7 +2056,7 @@ func (x *FindOffsetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindOffsetRequest.ProtoReflect.Descriptor instead.
 func (*FindOffsetRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{26}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *FindOffsetRequest) GetTopic() string {
@@ -2031,7 +2128,7 @@ type FindOffsetResponse struct {
 
 func (x *FindOffsetResponse) Reset() {
 	*x = FindOffsetResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2043,7 +2140,7 @@ func (x *FindOffsetResponse) String() string {
 func (*FindOffsetResponse) ProtoMessage() {}
 
 func (x *FindOffsetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2056,7 +2153,7 @@ func (x *FindOffsetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindOffsetResponse.ProtoReflect.Descriptor instead.
 func (*FindOffsetResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{27}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *FindOffsetResponse) GetOffset() uint64 {
@@ -2111,7 +2208,7 @@ type GetSchemaRequest struct {
 
 func (x *GetSchemaRequest) Reset() {
 	*x = GetSchemaRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[28]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2123,7 +2220,7 @@ func (x *GetSchemaRequest) String() string {
 func (*GetSchemaRequest) ProtoMessage() {}
 
 func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[28]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2136,7 +2233,7 @@ func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaRequest.ProtoReflect.Descriptor instead.
 func (*GetSchemaRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{28}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *GetSchemaRequest) GetTopic() string {
@@ -2162,7 +2259,7 @@ type GetSchemaResponse struct {
 
 func (x *GetSchemaResponse) Reset() {
 	*x = GetSchemaResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[29]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2174,7 +2271,7 @@ func (x *GetSchemaResponse) String() string {
 func (*GetSchemaResponse) ProtoMessage() {}
 
 func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[29]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2187,7 +2284,7 @@ func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaResponse.ProtoReflect.Descriptor instead.
 func (*GetSchemaResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{29}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *GetSchemaResponse) GetSchema() *RegistryEntry {
@@ -2208,7 +2305,7 @@ type RegistryEntry struct {
 
 func (x *RegistryEntry) Reset() {
 	*x = RegistryEntry{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[30]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2220,7 +2317,7 @@ func (x *RegistryEntry) String() string {
 func (*RegistryEntry) ProtoMessage() {}
 
 func (x *RegistryEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[30]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2233,7 +2330,7 @@ func (x *RegistryEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryEntry.ProtoReflect.Descriptor instead.
 func (*RegistryEntry) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{30}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RegistryEntry) GetType() string {
@@ -2336,16 +2433,20 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\x11open_transactions\x18\v \x01(\v2\x1e.proglog_go.TransactionSummaryR\x10openTransactions\x12=\n" +
 	"\vkey_erasure\x18\f \x01(\v2\x1c.proglog_go.KeyErasureStatusR\n" +
 	"keyErasureB\x1b\n" +
-	"\x19_last_append_time_unix_us\"\xaf\x02\n" +
+	"\x19_last_append_time_unix_us\"\xf3\x02\n" +
 	"\x10KeyErasureStatus\x12#\n" +
 	"\rerased_offset\x18\x01 \x01(\x04R\ferasedOffset\x122\n" +
 	"\x12waiting_tombstones\x18\x02 \x01(\rH\x00R\x11waitingTombstones\x88\x01\x01\x12;\n" +
 	"\vwaiting_for\x18\x03 \x01(\x0e2\x1a.proglog_go.KeyErasureWaitR\n" +
 	"waitingFor\x12,\n" +
 	"\x10due_time_unix_us\x18\x04 \x01(\x03H\x01R\rdueTimeUnixUs\x88\x01\x01\x12+\n" +
-	"\x11rewriting_servers\x18\x05 \x03(\tR\x10rewritingServersB\x15\n" +
+	"\x11rewriting_servers\x18\x05 \x03(\tR\x10rewritingServers\x12B\n" +
+	"\x0funfinished_jobs\x18\x06 \x03(\v2\x19.proglog_go.UnfinishedJobR\x0eunfinishedJobsB\x15\n" +
 	"\x13_waiting_tombstonesB\x13\n" +
-	"\x11_due_time_unix_us\"\x90\x01\n" +
+	"\x11_due_time_unix_us\"<\n" +
+	"\rUnfinishedJob\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x15\n" +
+	"\x06job_id\x18\x02 \x01(\tR\x05jobId\"\x90\x01\n" +
 	"\x12TransactionSummary\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x128\n" +
 	"\n" +
@@ -2380,11 +2481,11 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\bsettings\x18\x02 \x01(\v2\x19.proglog_go.TopicSettingsR\bsettings\x12#\n" +
 	"\rkafka_configs\x18\x03 \x03(\tR\fkafkaConfigs\">\n" +
 	"\x13CreateTopicResponse\x12'\n" +
-	"\x05topic\x18\x01 \x01(\v2\x11.proglog_go.TopicR\x05topic\"\x95\x01\n" +
+	"\x05topic\x18\x01 \x01(\v2\x11.proglog_go.TopicR\x05topic\"\x99\x01\n" +
 	"\x0fGetTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12=\n" +
-	"\vconsistency\x18\x02 \x01(\x0e2\x1b.proglog_go.ReadConsistencyR\vconsistency\x12-\n" +
-	"\x12include_partitions\x18\x03 \x01(\bR\x11includePartitions\"\xa9\x01\n" +
+	"\vconsistency\x18\x02 \x01(\x0e2\x1b.proglog_go.ReadConsistencyR\vconsistency\x121\n" +
+	"\x12include_partitions\x18\x03 \x01(\bB\x02\x18\x01R\x11includePartitions\"\xa9\x01\n" +
 	"\x10GetTopicResponse\x12'\n" +
 	"\x05topic\x18\x01 \x01(\v2\x11.proglog_go.TopicR\x05topic\x12/\n" +
 	"\x06status\x18\x02 \x01(\v2\x17.proglog_go.TopicStatusR\x06status\x12;\n" +
@@ -2421,16 +2522,23 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\"J\n" +
 	"\x13DeleteTopicResponse\x123\n" +
-	"\x15unarchived_partitions\x18\x01 \x03(\tR\x14unarchivedPartitions\"h\n" +
+	"\x15unarchived_partitions\x18\x01 \x03(\tR\x14unarchivedPartitions\"\xbb\x01\n" +
 	"\x10TrimTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12#\n" +
 	"\rbefore_offset\x18\x02 \x01(\x04R\fbeforeOffset\x12\x19\n" +
-	"\btopic_id\x18\x03 \x01(\x04R\atopicId\"6\n" +
+	"\btopic_id\x18\x03 \x01(\x04R\atopicId\x127\n" +
+	"\x15preview_before_offset\x18\x04 \x01(\x04H\x00R\x13previewBeforeOffset\x88\x01\x01B\x18\n" +
+	"\x16_preview_before_offset\"o\n" +
 	"\x11TrimTopicResponse\x12!\n" +
-	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\"J\n" +
+	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12&\n" +
+	"\fdropped_jobs\x18\x02 \x01(\x04H\x00R\vdroppedJobs\x88\x01\x01B\x0f\n" +
+	"\r_dropped_jobs\"{\n" +
 	"\x17EraseDeletedKeysRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
-	"\btopic_id\x18\x02 \x01(\x04R\atopicId\"\x1a\n" +
+	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\fR\x03key\x12\x1d\n" +
+	"\n" +
+	"key_prefix\x18\x04 \x01(\fR\tkeyPrefix\"\x1a\n" +
 	"\x18EraseDeletedKeysResponse\"\xc7\x01\n" +
 	"\x11FindOffsetRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12#\n" +
@@ -2465,14 +2573,15 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\fPartitioning\x12\x1c\n" +
 	"\x18PARTITIONING_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10PARTITIONING_KEY\x10\x01\x12\x17\n" +
-	"\x13PARTITIONING_CLIENT\x10\x02*\xcb\x01\n" +
+	"\x13PARTITIONING_CLIENT\x10\x02*\xe5\x01\n" +
 	"\x0eKeyErasureWait\x12 \n" +
 	"\x1cKEY_ERASURE_WAIT_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18KEY_ERASURE_WAIT_NOTHING\x10\x01\x12\x1a\n" +
 	"\x16KEY_ERASURE_WAIT_INDEX\x10\x02\x12\x1d\n" +
 	"\x19KEY_ERASURE_WAIT_DUE_TIME\x10\x03\x12 \n" +
 	"\x1cKEY_ERASURE_WAIT_TRANSACTION\x10\x04\x12\x1c\n" +
-	"\x18KEY_ERASURE_WAIT_ARCHIVE\x10\x052\xcb\x06\n" +
+	"\x18KEY_ERASURE_WAIT_ARCHIVE\x10\x05\x12\x18\n" +
+	"\x14KEY_ERASURE_WAIT_JOB\x10\x062\xcb\x06\n" +
 	"\fTopicService\x12N\n" +
 	"\vCreateTopic\x12\x1e.proglog_go.CreateTopicRequest\x1a\x1f.proglog_go.CreateTopicResponse\x12J\n" +
 	"\bGetTopic\x12\x1b.proglog_go.GetTopicRequest\x1a\x1c.proglog_go.GetTopicResponse\"\x03\x90\x02\x01\x12P\n" +
@@ -2500,7 +2609,7 @@ func file_proglog_go_topic_service_proto_rawDescGZIP() []byte {
 }
 
 var file_proglog_go_topic_service_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_proglog_go_topic_service_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_proglog_go_topic_service_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_proglog_go_topic_service_proto_goTypes = []any{
 	(KeyIndexMode)(0),                // 0: proglog_go.KeyIndexMode
 	(Partitioning)(0),                // 1: proglog_go.Partitioning
@@ -2510,99 +2619,101 @@ var file_proglog_go_topic_service_proto_goTypes = []any{
 	(*PartitionStatus)(nil),          // 5: proglog_go.PartitionStatus
 	(*TopicStatus)(nil),              // 6: proglog_go.TopicStatus
 	(*KeyErasureStatus)(nil),         // 7: proglog_go.KeyErasureStatus
-	(*TransactionSummary)(nil),       // 8: proglog_go.TransactionSummary
-	(*ArchiveVerification)(nil),      // 9: proglog_go.ArchiveVerification
-	(*DamagedRange)(nil),             // 10: proglog_go.DamagedRange
-	(*DeduplicationStatus)(nil),      // 11: proglog_go.DeduplicationStatus
-	(*CompactionStatus)(nil),         // 12: proglog_go.CompactionStatus
-	(*CreateTopicRequest)(nil),       // 13: proglog_go.CreateTopicRequest
-	(*CreateTopicResponse)(nil),      // 14: proglog_go.CreateTopicResponse
-	(*GetTopicRequest)(nil),          // 15: proglog_go.GetTopicRequest
-	(*GetTopicResponse)(nil),         // 16: proglog_go.GetTopicResponse
-	(*ListTopicsRequest)(nil),        // 17: proglog_go.ListTopicsRequest
-	(*ListTopicsResponse)(nil),       // 18: proglog_go.ListTopicsResponse
-	(*UpdateTopicRequest)(nil),       // 19: proglog_go.UpdateTopicRequest
-	(*UpdateTopicResponse)(nil),      // 20: proglog_go.UpdateTopicResponse
-	(*AddPartitionsRequest)(nil),     // 21: proglog_go.AddPartitionsRequest
-	(*AddPartitionsResponse)(nil),    // 22: proglog_go.AddPartitionsResponse
-	(*DeleteTopicRequest)(nil),       // 23: proglog_go.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),      // 24: proglog_go.DeleteTopicResponse
-	(*TrimTopicRequest)(nil),         // 25: proglog_go.TrimTopicRequest
-	(*TrimTopicResponse)(nil),        // 26: proglog_go.TrimTopicResponse
-	(*EraseDeletedKeysRequest)(nil),  // 27: proglog_go.EraseDeletedKeysRequest
-	(*EraseDeletedKeysResponse)(nil), // 28: proglog_go.EraseDeletedKeysResponse
-	(*FindOffsetRequest)(nil),        // 29: proglog_go.FindOffsetRequest
-	(*FindOffsetResponse)(nil),       // 30: proglog_go.FindOffsetResponse
-	(*GetSchemaRequest)(nil),         // 31: proglog_go.GetSchemaRequest
-	(*GetSchemaResponse)(nil),        // 32: proglog_go.GetSchemaResponse
-	(*RegistryEntry)(nil),            // 33: proglog_go.RegistryEntry
-	(*timestamppb.Timestamp)(nil),    // 34: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),      // 35: google.protobuf.Duration
-	(*LeaderHint)(nil),               // 36: proglog_go.LeaderHint
-	(ReadConsistency)(0),             // 37: proglog_go.ReadConsistency
-	(*fieldmaskpb.FieldMask)(nil),    // 38: google.protobuf.FieldMask
+	(*UnfinishedJob)(nil),            // 8: proglog_go.UnfinishedJob
+	(*TransactionSummary)(nil),       // 9: proglog_go.TransactionSummary
+	(*ArchiveVerification)(nil),      // 10: proglog_go.ArchiveVerification
+	(*DamagedRange)(nil),             // 11: proglog_go.DamagedRange
+	(*DeduplicationStatus)(nil),      // 12: proglog_go.DeduplicationStatus
+	(*CompactionStatus)(nil),         // 13: proglog_go.CompactionStatus
+	(*CreateTopicRequest)(nil),       // 14: proglog_go.CreateTopicRequest
+	(*CreateTopicResponse)(nil),      // 15: proglog_go.CreateTopicResponse
+	(*GetTopicRequest)(nil),          // 16: proglog_go.GetTopicRequest
+	(*GetTopicResponse)(nil),         // 17: proglog_go.GetTopicResponse
+	(*ListTopicsRequest)(nil),        // 18: proglog_go.ListTopicsRequest
+	(*ListTopicsResponse)(nil),       // 19: proglog_go.ListTopicsResponse
+	(*UpdateTopicRequest)(nil),       // 20: proglog_go.UpdateTopicRequest
+	(*UpdateTopicResponse)(nil),      // 21: proglog_go.UpdateTopicResponse
+	(*AddPartitionsRequest)(nil),     // 22: proglog_go.AddPartitionsRequest
+	(*AddPartitionsResponse)(nil),    // 23: proglog_go.AddPartitionsResponse
+	(*DeleteTopicRequest)(nil),       // 24: proglog_go.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),      // 25: proglog_go.DeleteTopicResponse
+	(*TrimTopicRequest)(nil),         // 26: proglog_go.TrimTopicRequest
+	(*TrimTopicResponse)(nil),        // 27: proglog_go.TrimTopicResponse
+	(*EraseDeletedKeysRequest)(nil),  // 28: proglog_go.EraseDeletedKeysRequest
+	(*EraseDeletedKeysResponse)(nil), // 29: proglog_go.EraseDeletedKeysResponse
+	(*FindOffsetRequest)(nil),        // 30: proglog_go.FindOffsetRequest
+	(*FindOffsetResponse)(nil),       // 31: proglog_go.FindOffsetResponse
+	(*GetSchemaRequest)(nil),         // 32: proglog_go.GetSchemaRequest
+	(*GetSchemaResponse)(nil),        // 33: proglog_go.GetSchemaResponse
+	(*RegistryEntry)(nil),            // 34: proglog_go.RegistryEntry
+	(*timestamppb.Timestamp)(nil),    // 35: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),      // 36: google.protobuf.Duration
+	(*LeaderHint)(nil),               // 37: proglog_go.LeaderHint
+	(ReadConsistency)(0),             // 38: proglog_go.ReadConsistency
+	(*fieldmaskpb.FieldMask)(nil),    // 39: google.protobuf.FieldMask
 }
 var file_proglog_go_topic_service_proto_depIdxs = []int32{
-	34, // 0: proglog_go.Topic.create_time:type_name -> google.protobuf.Timestamp
+	35, // 0: proglog_go.Topic.create_time:type_name -> google.protobuf.Timestamp
 	4,  // 1: proglog_go.Topic.settings:type_name -> proglog_go.TopicSettings
 	4,  // 2: proglog_go.Topic.effective_settings:type_name -> proglog_go.TopicSettings
-	35, // 3: proglog_go.TopicSettings.retention_age:type_name -> google.protobuf.Duration
-	35, // 4: proglog_go.TopicSettings.compaction_min_lag:type_name -> google.protobuf.Duration
-	35, // 5: proglog_go.TopicSettings.compaction_max_lag:type_name -> google.protobuf.Duration
-	35, // 6: proglog_go.TopicSettings.deletion_retention:type_name -> google.protobuf.Duration
-	35, // 7: proglog_go.TopicSettings.deduplication_window:type_name -> google.protobuf.Duration
-	35, // 8: proglog_go.TopicSettings.max_delay:type_name -> google.protobuf.Duration
+	36, // 3: proglog_go.TopicSettings.retention_age:type_name -> google.protobuf.Duration
+	36, // 4: proglog_go.TopicSettings.compaction_min_lag:type_name -> google.protobuf.Duration
+	36, // 5: proglog_go.TopicSettings.compaction_max_lag:type_name -> google.protobuf.Duration
+	36, // 6: proglog_go.TopicSettings.deletion_retention:type_name -> google.protobuf.Duration
+	36, // 7: proglog_go.TopicSettings.deduplication_window:type_name -> google.protobuf.Duration
+	36, // 8: proglog_go.TopicSettings.max_delay:type_name -> google.protobuf.Duration
 	1,  // 9: proglog_go.TopicSettings.partitioning:type_name -> proglog_go.Partitioning
 	0,  // 10: proglog_go.TopicSettings.key_index:type_name -> proglog_go.KeyIndexMode
 	6,  // 11: proglog_go.PartitionStatus.status:type_name -> proglog_go.TopicStatus
-	36, // 12: proglog_go.TopicStatus.leader:type_name -> proglog_go.LeaderHint
-	12, // 13: proglog_go.TopicStatus.compaction:type_name -> proglog_go.CompactionStatus
-	11, // 14: proglog_go.TopicStatus.deduplication:type_name -> proglog_go.DeduplicationStatus
-	9,  // 15: proglog_go.TopicStatus.archive_verification:type_name -> proglog_go.ArchiveVerification
-	8,  // 16: proglog_go.TopicStatus.open_transactions:type_name -> proglog_go.TransactionSummary
+	37, // 12: proglog_go.TopicStatus.leader:type_name -> proglog_go.LeaderHint
+	13, // 13: proglog_go.TopicStatus.compaction:type_name -> proglog_go.CompactionStatus
+	12, // 14: proglog_go.TopicStatus.deduplication:type_name -> proglog_go.DeduplicationStatus
+	10, // 15: proglog_go.TopicStatus.archive_verification:type_name -> proglog_go.ArchiveVerification
+	9,  // 16: proglog_go.TopicStatus.open_transactions:type_name -> proglog_go.TransactionSummary
 	7,  // 17: proglog_go.TopicStatus.key_erasure:type_name -> proglog_go.KeyErasureStatus
 	2,  // 18: proglog_go.KeyErasureStatus.waiting_for:type_name -> proglog_go.KeyErasureWait
-	35, // 19: proglog_go.TransactionSummary.oldest_age:type_name -> google.protobuf.Duration
-	10, // 20: proglog_go.ArchiveVerification.damaged_ranges:type_name -> proglog_go.DamagedRange
-	35, // 21: proglog_go.DeduplicationStatus.shortened_window:type_name -> google.protobuf.Duration
-	4,  // 22: proglog_go.CreateTopicRequest.settings:type_name -> proglog_go.TopicSettings
-	3,  // 23: proglog_go.CreateTopicResponse.topic:type_name -> proglog_go.Topic
-	37, // 24: proglog_go.GetTopicRequest.consistency:type_name -> proglog_go.ReadConsistency
-	3,  // 25: proglog_go.GetTopicResponse.topic:type_name -> proglog_go.Topic
-	6,  // 26: proglog_go.GetTopicResponse.status:type_name -> proglog_go.TopicStatus
-	5,  // 27: proglog_go.GetTopicResponse.partitions:type_name -> proglog_go.PartitionStatus
-	3,  // 28: proglog_go.ListTopicsResponse.topics:type_name -> proglog_go.Topic
-	4,  // 29: proglog_go.UpdateTopicRequest.settings:type_name -> proglog_go.TopicSettings
-	38, // 30: proglog_go.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
-	3,  // 31: proglog_go.UpdateTopicResponse.topic:type_name -> proglog_go.Topic
-	1,  // 32: proglog_go.AddPartitionsRequest.partitioning:type_name -> proglog_go.Partitioning
-	37, // 33: proglog_go.FindOffsetRequest.consistency:type_name -> proglog_go.ReadConsistency
-	33, // 34: proglog_go.GetSchemaResponse.schema:type_name -> proglog_go.RegistryEntry
-	13, // 35: proglog_go.TopicService.CreateTopic:input_type -> proglog_go.CreateTopicRequest
-	15, // 36: proglog_go.TopicService.GetTopic:input_type -> proglog_go.GetTopicRequest
-	17, // 37: proglog_go.TopicService.ListTopics:input_type -> proglog_go.ListTopicsRequest
-	19, // 38: proglog_go.TopicService.UpdateTopic:input_type -> proglog_go.UpdateTopicRequest
-	21, // 39: proglog_go.TopicService.AddPartitions:input_type -> proglog_go.AddPartitionsRequest
-	23, // 40: proglog_go.TopicService.DeleteTopic:input_type -> proglog_go.DeleteTopicRequest
-	25, // 41: proglog_go.TopicService.TrimTopic:input_type -> proglog_go.TrimTopicRequest
-	27, // 42: proglog_go.TopicService.EraseDeletedKeys:input_type -> proglog_go.EraseDeletedKeysRequest
-	29, // 43: proglog_go.TopicService.FindOffset:input_type -> proglog_go.FindOffsetRequest
-	31, // 44: proglog_go.TopicService.GetSchema:input_type -> proglog_go.GetSchemaRequest
-	14, // 45: proglog_go.TopicService.CreateTopic:output_type -> proglog_go.CreateTopicResponse
-	16, // 46: proglog_go.TopicService.GetTopic:output_type -> proglog_go.GetTopicResponse
-	18, // 47: proglog_go.TopicService.ListTopics:output_type -> proglog_go.ListTopicsResponse
-	20, // 48: proglog_go.TopicService.UpdateTopic:output_type -> proglog_go.UpdateTopicResponse
-	22, // 49: proglog_go.TopicService.AddPartitions:output_type -> proglog_go.AddPartitionsResponse
-	24, // 50: proglog_go.TopicService.DeleteTopic:output_type -> proglog_go.DeleteTopicResponse
-	26, // 51: proglog_go.TopicService.TrimTopic:output_type -> proglog_go.TrimTopicResponse
-	28, // 52: proglog_go.TopicService.EraseDeletedKeys:output_type -> proglog_go.EraseDeletedKeysResponse
-	30, // 53: proglog_go.TopicService.FindOffset:output_type -> proglog_go.FindOffsetResponse
-	32, // 54: proglog_go.TopicService.GetSchema:output_type -> proglog_go.GetSchemaResponse
-	45, // [45:55] is the sub-list for method output_type
-	35, // [35:45] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	8,  // 19: proglog_go.KeyErasureStatus.unfinished_jobs:type_name -> proglog_go.UnfinishedJob
+	36, // 20: proglog_go.TransactionSummary.oldest_age:type_name -> google.protobuf.Duration
+	11, // 21: proglog_go.ArchiveVerification.damaged_ranges:type_name -> proglog_go.DamagedRange
+	36, // 22: proglog_go.DeduplicationStatus.shortened_window:type_name -> google.protobuf.Duration
+	4,  // 23: proglog_go.CreateTopicRequest.settings:type_name -> proglog_go.TopicSettings
+	3,  // 24: proglog_go.CreateTopicResponse.topic:type_name -> proglog_go.Topic
+	38, // 25: proglog_go.GetTopicRequest.consistency:type_name -> proglog_go.ReadConsistency
+	3,  // 26: proglog_go.GetTopicResponse.topic:type_name -> proglog_go.Topic
+	6,  // 27: proglog_go.GetTopicResponse.status:type_name -> proglog_go.TopicStatus
+	5,  // 28: proglog_go.GetTopicResponse.partitions:type_name -> proglog_go.PartitionStatus
+	3,  // 29: proglog_go.ListTopicsResponse.topics:type_name -> proglog_go.Topic
+	4,  // 30: proglog_go.UpdateTopicRequest.settings:type_name -> proglog_go.TopicSettings
+	39, // 31: proglog_go.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
+	3,  // 32: proglog_go.UpdateTopicResponse.topic:type_name -> proglog_go.Topic
+	1,  // 33: proglog_go.AddPartitionsRequest.partitioning:type_name -> proglog_go.Partitioning
+	38, // 34: proglog_go.FindOffsetRequest.consistency:type_name -> proglog_go.ReadConsistency
+	34, // 35: proglog_go.GetSchemaResponse.schema:type_name -> proglog_go.RegistryEntry
+	14, // 36: proglog_go.TopicService.CreateTopic:input_type -> proglog_go.CreateTopicRequest
+	16, // 37: proglog_go.TopicService.GetTopic:input_type -> proglog_go.GetTopicRequest
+	18, // 38: proglog_go.TopicService.ListTopics:input_type -> proglog_go.ListTopicsRequest
+	20, // 39: proglog_go.TopicService.UpdateTopic:input_type -> proglog_go.UpdateTopicRequest
+	22, // 40: proglog_go.TopicService.AddPartitions:input_type -> proglog_go.AddPartitionsRequest
+	24, // 41: proglog_go.TopicService.DeleteTopic:input_type -> proglog_go.DeleteTopicRequest
+	26, // 42: proglog_go.TopicService.TrimTopic:input_type -> proglog_go.TrimTopicRequest
+	28, // 43: proglog_go.TopicService.EraseDeletedKeys:input_type -> proglog_go.EraseDeletedKeysRequest
+	30, // 44: proglog_go.TopicService.FindOffset:input_type -> proglog_go.FindOffsetRequest
+	32, // 45: proglog_go.TopicService.GetSchema:input_type -> proglog_go.GetSchemaRequest
+	15, // 46: proglog_go.TopicService.CreateTopic:output_type -> proglog_go.CreateTopicResponse
+	17, // 47: proglog_go.TopicService.GetTopic:output_type -> proglog_go.GetTopicResponse
+	19, // 48: proglog_go.TopicService.ListTopics:output_type -> proglog_go.ListTopicsResponse
+	21, // 49: proglog_go.TopicService.UpdateTopic:output_type -> proglog_go.UpdateTopicResponse
+	23, // 50: proglog_go.TopicService.AddPartitions:output_type -> proglog_go.AddPartitionsResponse
+	25, // 51: proglog_go.TopicService.DeleteTopic:output_type -> proglog_go.DeleteTopicResponse
+	27, // 52: proglog_go.TopicService.TrimTopic:output_type -> proglog_go.TrimTopicResponse
+	29, // 53: proglog_go.TopicService.EraseDeletedKeys:output_type -> proglog_go.EraseDeletedKeysResponse
+	31, // 54: proglog_go.TopicService.FindOffset:output_type -> proglog_go.FindOffsetResponse
+	33, // 55: proglog_go.TopicService.GetSchema:output_type -> proglog_go.GetSchemaResponse
+	46, // [46:56] is the sub-list for method output_type
+	36, // [36:46] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_topic_service_proto_init() }
@@ -2614,8 +2725,10 @@ func file_proglog_go_topic_service_proto_init() {
 	file_proglog_go_topic_service_proto_msgTypes[1].OneofWrappers = []any{}
 	file_proglog_go_topic_service_proto_msgTypes[3].OneofWrappers = []any{}
 	file_proglog_go_topic_service_proto_msgTypes[4].OneofWrappers = []any{}
-	file_proglog_go_topic_service_proto_msgTypes[6].OneofWrappers = []any{}
-	file_proglog_go_topic_service_proto_msgTypes[26].OneofWrappers = []any{
+	file_proglog_go_topic_service_proto_msgTypes[7].OneofWrappers = []any{}
+	file_proglog_go_topic_service_proto_msgTypes[23].OneofWrappers = []any{}
+	file_proglog_go_topic_service_proto_msgTypes[24].OneofWrappers = []any{}
+	file_proglog_go_topic_service_proto_msgTypes[27].OneofWrappers = []any{
 		(*FindOffsetRequest_LastRecords)(nil),
 		(*FindOffsetRequest_AppendTimeUnixUs)(nil),
 	}
@@ -2625,7 +2738,7 @@ func file_proglog_go_topic_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_topic_service_proto_rawDesc), len(file_proglog_go_topic_service_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   31,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

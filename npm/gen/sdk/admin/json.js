@@ -200,6 +200,10 @@ function decodeErasure(json) {
         waitingFor: fromEnum("KEY_ERASURE_WAIT", waitingFor ?? UNSPECIFIED),
         dueTime: timeOfUs(dueTimeUnixUs),
         rewritingServers: (rewritingServers ?? []),
+        unfinishedJobs: (json["unfinishedJobs"] ?? []).map(({ group, jobId = "" }) => ({
+            group: group,
+            jobId: jobId,
+        })),
     };
 }
 export function decodeKafkaGroups(json) {

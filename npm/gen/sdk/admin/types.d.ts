@@ -96,23 +96,28 @@ export interface LogStatus {
     readonly nextOffset: number;
     readonly diskBytes: number;
     readonly lastAppendTime: Date | undefined;
-    /** Set only below feature level 25, while the topic remembers IDs for less than `deduplicationWindow`, in milliseconds. */
+    /** Set only while a topic from before 0.22.0 remembers IDs for less than `deduplicationWindow`, in milliseconds. */
     readonly shortenedDeduplicationWindow: number | undefined;
     /** Present once a tombstone erases a key of the topic, or if `eraseDeletedKeys` is true. */
     readonly keyErasure?: KeyErasure;
 }
 /** What remains of the deleted keys. No file has any if `waitingFor` is `"nothing"` and `rewritingServers` is empty. */
 export interface KeyErasure {
-    /** No reader gets the records that the tombstones below this offset erase. */
+    /** No reader gets the records that the tombstones below this offset erase, unless those were postponed for a job. */
     readonly erasedOffset: number;
-    /** The later tombstones, of which at most 10,000 are counted. Undefined while they are being indexed. */
+    /** The other tombstones, of which at most 10,000 are counted. Undefined while they are being indexed. */
     readonly waitingTombstones: number | undefined;
     /** Why those have not taken effect. Later servers may report other reasons. */
-    readonly waitingFor: "nothing" | "index" | "due-time" | "transaction" | "archive" | (string & {});
+    readonly waitingFor: "nothing" | "index" | "due-time" | "transaction" | "archive" | "job" | (string & {});
     /** When their erasure is due. Undefined if no tombstone is known to wait. */
     readonly dueTime: Date | undefined;
     /** The IDs of the servers that have not reported yet that their files lack the erased records. */
     readonly rewritingServers: readonly string[];
+    /** Up to ten of the jobs that must run or be canceled before their keys can be erased. */
+    readonly unfinishedJobs: readonly {
+        readonly group: string;
+        readonly jobId: string;
+    }[];
 }
 /** For a partitioned topic, the counts are sums over its partitions. */
 export interface GroupInfo extends GroupProgress {

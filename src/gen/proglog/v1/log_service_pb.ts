@@ -535,9 +535,8 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
   wait?: Duration | undefined;
 
   /**
-   * If not empty, only records with this key are returned. Up to 1,024 bytes. Check
-   * `filtered` in the response. Unless `erase_deleted_keys` is false, the records of a key
-   * begin with its last tombstone.
+   * If not empty, only records with this key are returned. Up to 1,024 bytes. Unless
+   * `erase_deleted_keys` is false, the records of a key begin with its last tombstone.
    *
    * To read all keys, omit it: a request in JSON is refused if it has this field as "" or null.
    *
@@ -546,7 +545,7 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
   key: Uint8Array;
 
   /**
-   * Order of the records. Check `filtered` in the response.
+   * Order of the records.
    *
    * @generated from field: proglog.v1.ReadDirection direction = 12;
    */
@@ -572,7 +571,7 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
 
   /**
    * Selects the records whose key begins with `key`, which must not be empty. The request must
-   * then name a partition if the topic has several. Check `filtered_by_prefix` in the response.
+   * then name a partition if the topic has several.
    *
    * @generated from field: bool key_is_prefix = 15;
    */
@@ -638,8 +637,7 @@ export type ConsumeResponse = Message<"proglog.v1.ConsumeResponse"> & {
   topicId: bigint;
 
   /**
-   * True if the server applied `key` and `direction`. A server that does not support them
-   * returns all records, oldest first.
+   * True if the server applied `key` and `direction`.
    *
    * @generated from field: bool filtered = 7;
    */
@@ -662,8 +660,7 @@ export type ConsumeResponse = Message<"proglog.v1.ConsumeResponse"> & {
   partition?: number | undefined;
 
   /**
-   * True if the server applied `key_is_prefix`, and otherwise absent. A server that does not
-   * support it returns only the records whose key equals `key`.
+   * True if the server applied `key_is_prefix`, and otherwise absent.
    *
    * @generated from field: optional bool filtered_by_prefix = 15;
    */
@@ -757,15 +754,14 @@ export type ConsumeStreamRequest = Message<"proglog.v1.ConsumeStreamRequest"> & 
   heartbeatInterval?: Duration | undefined;
 
   /**
-   * If not empty, only records with this key are returned. Up to 1,024 bytes. Check
-   * `filtered` in the first message.
+   * If not empty, only records with this key are returned. Up to 1,024 bytes.
    *
    * @generated from field: bytes key = 11;
    */
   key: Uint8Array;
 
   /**
-   * Order of the records. Check `filtered` in the first message.
+   * Order of the records.
    *
    * @generated from field: proglog.v1.ReadDirection direction = 12;
    */
@@ -786,7 +782,7 @@ export type ConsumeStreamRequest = Message<"proglog.v1.ConsumeStreamRequest"> & 
   includeOpenTransactions: boolean;
 
   /**
-   * As in ConsumeRequest. Check `filtered_by_prefix` in the first message.
+   * As in ConsumeRequest.
    *
    * @generated from field: bool key_is_prefix = 15;
    */
@@ -1154,7 +1150,7 @@ export type ListKeysResponse = Message<"proglog.v1.ListKeysResponse"> & {
 
   /**
    * For each record, the `before_offset` of a request whose page begins with that record. It is
-   * empty with `deletable`, and from a server that ignores `before_offset`.
+   * empty with `deletable`.
    *
    * @generated from field: repeated uint64 before_offsets = 7;
    */

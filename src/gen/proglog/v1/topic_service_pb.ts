@@ -646,7 +646,7 @@ export type DeduplicationStatus = Message<"proglog.v1.DeduplicationStatus"> & {
   evictedIds: bigint;
 
   /**
-   * Set only until the upgrade is finalized, while evicted IDs are forgotten. Every ID that was
+   * Set only while IDs that an earlier release has evicted are forgotten. Every ID that was
    * appended within this time is still remembered.
    *
    * @generated from field: google.protobuf.Duration shortened_window = 4;

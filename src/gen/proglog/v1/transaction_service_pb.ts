@@ -282,8 +282,7 @@ export type CommitResponse = Message<"proglog.v1.CommitResponse"> & {
   duplicate: boolean;
 
   /**
-   * One item for each record, in the order of the request. Empty if `duplicate` is set. It is
-   * also empty if a record repeats an ID before the upgrade to this version is finalized.
+   * One item for each record, in the order of the request. Empty if `duplicate` is set.
    *
    * @generated from field: repeated proglog.v1.CommittedRecord records = 3;
    */

@@ -153,7 +153,7 @@ class GroupPartition(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., status: _Optional[_Union[GroupStatus, _Mapping]] = ..., error: _Optional[str] = ..., missing: _Optional[bool] = ..., settings_differ: _Optional[bool] = ...) -> None: ...
 
 class GroupSettings(_message.Message):
-    __slots__ = ("order", "lease", "max_attempts", "retry_delay", "max_open_records", "max_aside_records", "max_keys_behind", "continue_past_aside", "holds_retention", "paused", "max_expiries", "decode_grace", "dead_letter_hold", "max_concurrency", "max_rate", "rate_period")
+    __slots__ = ("order", "lease", "max_attempts", "retry_delay", "max_open_records", "max_aside_records", "max_keys_behind", "continue_past_aside", "holds_retention", "paused", "max_expiries", "decode_grace", "dead_letter_hold", "max_concurrency", "max_rate", "rate_period", "skip_tombstones")
     ORDER_FIELD_NUMBER: _ClassVar[int]
     LEASE_FIELD_NUMBER: _ClassVar[int]
     MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
@@ -170,6 +170,7 @@ class GroupSettings(_message.Message):
     MAX_CONCURRENCY_FIELD_NUMBER: _ClassVar[int]
     MAX_RATE_FIELD_NUMBER: _ClassVar[int]
     RATE_PERIOD_FIELD_NUMBER: _ClassVar[int]
+    SKIP_TOMBSTONES_FIELD_NUMBER: _ClassVar[int]
     order: GroupOrder
     lease: _duration_pb2.Duration
     max_attempts: int
@@ -186,7 +187,8 @@ class GroupSettings(_message.Message):
     max_concurrency: int
     max_rate: int
     rate_period: _duration_pb2.Duration
-    def __init__(self, order: _Optional[_Union[GroupOrder, str]] = ..., lease: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., retry_delay: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_open_records: _Optional[int] = ..., max_aside_records: _Optional[int] = ..., max_keys_behind: _Optional[int] = ..., continue_past_aside: _Optional[bool] = ..., holds_retention: _Optional[bool] = ..., paused: _Optional[bool] = ..., max_expiries: _Optional[int] = ..., decode_grace: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., dead_letter_hold: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_concurrency: _Optional[int] = ..., max_rate: _Optional[int] = ..., rate_period: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    skip_tombstones: bool
+    def __init__(self, order: _Optional[_Union[GroupOrder, str]] = ..., lease: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., retry_delay: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_open_records: _Optional[int] = ..., max_aside_records: _Optional[int] = ..., max_keys_behind: _Optional[int] = ..., continue_past_aside: _Optional[bool] = ..., holds_retention: _Optional[bool] = ..., paused: _Optional[bool] = ..., max_expiries: _Optional[int] = ..., decode_grace: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., dead_letter_hold: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_concurrency: _Optional[int] = ..., max_rate: _Optional[int] = ..., rate_period: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., skip_tombstones: _Optional[bool] = ...) -> None: ...
 
 class GroupStatus(_message.Message):
     __slots__ = ("position", "lag_records", "oldest_open_offset", "oldest_open_time_unix_us", "in_flight_records", "waiting_records", "aside_records", "keys_behind", "active_members", "overtaken_records", "moving", "reached_limit", "partitions_at_share", "blocking_offset", "blocking_job", "blocked_records", "failed", "delayed_records", "held_back_records", "blocking_aside_records", "discarded_aside_records", "job_counts")

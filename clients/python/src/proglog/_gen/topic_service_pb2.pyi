@@ -34,6 +34,7 @@ class KeyErasureWait(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     KEY_ERASURE_WAIT_DUE_TIME: _ClassVar[KeyErasureWait]
     KEY_ERASURE_WAIT_TRANSACTION: _ClassVar[KeyErasureWait]
     KEY_ERASURE_WAIT_ARCHIVE: _ClassVar[KeyErasureWait]
+    KEY_ERASURE_WAIT_JOB: _ClassVar[KeyErasureWait]
 KEY_INDEX_MODE_UNSPECIFIED: KeyIndexMode
 KEY_INDEX_MODE_AUTO: KeyIndexMode
 KEY_INDEX_MODE_ON: KeyIndexMode
@@ -47,6 +48,7 @@ KEY_ERASURE_WAIT_INDEX: KeyErasureWait
 KEY_ERASURE_WAIT_DUE_TIME: KeyErasureWait
 KEY_ERASURE_WAIT_TRANSACTION: KeyErasureWait
 KEY_ERASURE_WAIT_ARCHIVE: KeyErasureWait
+KEY_ERASURE_WAIT_JOB: KeyErasureWait
 
 class Topic(_message.Message):
     __slots__ = ("name", "id", "create_time", "settings", "effective_settings", "kafka_configs")
@@ -149,18 +151,28 @@ class TopicStatus(_message.Message):
     def __init__(self, first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., last_append_time_unix_us: _Optional[int] = ..., leader: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ..., compaction: _Optional[_Union[CompactionStatus, _Mapping]] = ..., deduplication: _Optional[_Union[DeduplicationStatus, _Mapping]] = ..., has_archived_name: _Optional[bool] = ..., archive_verification: _Optional[_Union[ArchiveVerification, _Mapping]] = ..., open_transactions: _Optional[_Union[TransactionSummary, _Mapping]] = ..., key_erasure: _Optional[_Union[KeyErasureStatus, _Mapping]] = ...) -> None: ...
 
 class KeyErasureStatus(_message.Message):
-    __slots__ = ("erased_offset", "waiting_tombstones", "waiting_for", "due_time_unix_us", "rewriting_servers")
+    __slots__ = ("erased_offset", "waiting_tombstones", "waiting_for", "due_time_unix_us", "rewriting_servers", "unfinished_jobs")
     ERASED_OFFSET_FIELD_NUMBER: _ClassVar[int]
     WAITING_TOMBSTONES_FIELD_NUMBER: _ClassVar[int]
     WAITING_FOR_FIELD_NUMBER: _ClassVar[int]
     DUE_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
     REWRITING_SERVERS_FIELD_NUMBER: _ClassVar[int]
+    UNFINISHED_JOBS_FIELD_NUMBER: _ClassVar[int]
     erased_offset: int
     waiting_tombstones: int
     waiting_for: KeyErasureWait
     due_time_unix_us: int
     rewriting_servers: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, erased_offset: _Optional[int] = ..., waiting_tombstones: _Optional[int] = ..., waiting_for: _Optional[_Union[KeyErasureWait, str]] = ..., due_time_unix_us: _Optional[int] = ..., rewriting_servers: _Optional[_Iterable[str]] = ...) -> None: ...
+    unfinished_jobs: _containers.RepeatedCompositeFieldContainer[UnfinishedJob]
+    def __init__(self, erased_offset: _Optional[int] = ..., waiting_tombstones: _Optional[int] = ..., waiting_for: _Optional[_Union[KeyErasureWait, str]] = ..., due_time_unix_us: _Optional[int] = ..., rewriting_servers: _Optional[_Iterable[str]] = ..., unfinished_jobs: _Optional[_Iterable[_Union[UnfinishedJob, _Mapping]]] = ...) -> None: ...
+
+class UnfinishedJob(_message.Message):
+    __slots__ = ("group", "job_id")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    job_id: str
+    def __init__(self, group: _Optional[str] = ..., job_id: _Optional[str] = ...) -> None: ...
 
 class TransactionSummary(_message.Message):
     __slots__ = ("count", "oldest_age", "held_back_records")
@@ -325,28 +337,36 @@ class DeleteTopicResponse(_message.Message):
     def __init__(self, unarchived_partitions: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class TrimTopicRequest(_message.Message):
-    __slots__ = ("topic", "before_offset", "topic_id")
+    __slots__ = ("topic", "before_offset", "topic_id", "preview_before_offset")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     BEFORE_OFFSET_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    PREVIEW_BEFORE_OFFSET_FIELD_NUMBER: _ClassVar[int]
     topic: str
     before_offset: int
     topic_id: int
-    def __init__(self, topic: _Optional[str] = ..., before_offset: _Optional[int] = ..., topic_id: _Optional[int] = ...) -> None: ...
+    preview_before_offset: int
+    def __init__(self, topic: _Optional[str] = ..., before_offset: _Optional[int] = ..., topic_id: _Optional[int] = ..., preview_before_offset: _Optional[int] = ...) -> None: ...
 
 class TrimTopicResponse(_message.Message):
-    __slots__ = ("first_offset",)
+    __slots__ = ("first_offset", "dropped_jobs")
     FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    DROPPED_JOBS_FIELD_NUMBER: _ClassVar[int]
     first_offset: int
-    def __init__(self, first_offset: _Optional[int] = ...) -> None: ...
+    dropped_jobs: int
+    def __init__(self, first_offset: _Optional[int] = ..., dropped_jobs: _Optional[int] = ...) -> None: ...
 
 class EraseDeletedKeysRequest(_message.Message):
-    __slots__ = ("topic", "topic_id")
+    __slots__ = ("topic", "topic_id", "key", "key_prefix")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    KEY_PREFIX_FIELD_NUMBER: _ClassVar[int]
     topic: str
     topic_id: int
-    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[int] = ...) -> None: ...
+    key: bytes
+    key_prefix: bytes
+    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[int] = ..., key: _Optional[bytes] = ..., key_prefix: _Optional[bytes] = ...) -> None: ...
 
 class EraseDeletedKeysResponse(_message.Message):
     __slots__ = ()
