@@ -117,6 +117,7 @@ export const FAILING_JOBS: readonly Scenario[] = [
           maxConcurrency: 3,
           maxRate: 600,
           ratePeriod: 30_000,
+          skipTombstones: true,
         },
       }),
       {
