@@ -12,6 +12,8 @@ const REMOVALS = {
   erasure: { compactionMaxLag: seconds(2) },
   compaction: { compaction: true, compactionMaxLag: seconds(1), conflictWindowRecords: 1 },
   retention: { retentionAge: seconds(2), compactionMaxLag: seconds(2) },
+  // No key is deleted here, so retention passes every dead letter.
+  expiry: { retentionAge: seconds(2) },
 };
 
 type Removal = keyof typeof REMOVALS;
@@ -21,6 +23,7 @@ const COUNTS = {
   postponed: "law: erasure postponed for a job",
   retried: "law: dead letter retried",
   canceled: "law: dead letter canceled",
+  kept: "law: dead letter listed below the first offset",
   trimmed: "law: job trimmed and counted",
 };
 
@@ -34,7 +37,7 @@ const LATE_US = 5_000_000;
 export const JOB_LAW: Feature = {
   counts: [
     ...Object.keys(REMOVALS).map(COUNTS.late),
-    ...[COUNTS.postponed, COUNTS.retried, COUNTS.canceled, COUNTS.trimmed],
+    ...[COUNTS.postponed, COUNTS.retried, COUNTS.canceled, COUNTS.kept, COUNTS.trimmed],
   ],
   create(world) {
     const queues = Object.keys(REMOVALS).map((one) => lawfulQueue(world, one as Removal));
@@ -64,7 +67,7 @@ function lawfulQueue(world: ActorContext, removal: Removal) {
 
   const append = async () => {
     const key = `k${world.integer(1, 6)}`;
-    if (world.chance(0.2)) {
+    if (removal !== "expiry" && world.chance(0.2)) {
       await world.attempt(() => log.topic(name).append({ key, isDeletion: true }));
       return;
     }
@@ -103,9 +106,11 @@ function lawfulQueue(world: ActorContext, removal: Removal) {
   };
 
   const resolveDeadLetters = async () => {
+    const { value: topic } = await world.attempt(() => topics.getTopic({ topic: name }));
     const { value } = await world.attempt(() => admin.listDeadLetters(name, GROUP));
     for (const letter of value ?? []) {
       const id = Number(letter.record?.text() || undefined);
+      if (letter.offset < (topic?.status?.firstOffset ?? 0)) world.count(COUNTS.kept);
       // A worker may have lost a tombstone too often, and a trim may have removed the record just now.
       const isKept = !Number.isInteger(id) || world.chance(0.7);
       if (isKept) failing.delete(id);
