@@ -33,6 +33,8 @@ class Entry<Value> extends RingMember {
 /** The memory that all {@link CachedBlocks} of a server share. The least recently used entries are evicted first. */
 export class BlockCache {
   bytes = 0;
+  /** The blocks that look-ups of many keys are reading. They have no budget, so their number is limited. */
+  readingCount = 0;
   readonly #bytesMax: () => number;
   readonly #end = new Entry<unknown>(new Map(), 0, undefined, 0);
   /** Each slot has the high bits of a hash, and a count. */

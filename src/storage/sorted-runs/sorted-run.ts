@@ -37,8 +37,9 @@ const MISSES_PER_FILTER = 8;
 /** A run whose filters together exceed this part of the cache is searched without them: they would only displace others. */
 const FILTERS_PART_MAX = 1 / 4;
 
-/** Leaves that one look-up of several keys reads at the same time. */
+/** Leaves that one look-up of several keys reads at the same time, and all of them together. Each may always read one. */
 const READS_MAX = 64;
+const SHARED_READS_MAX = 256;
 
 /** A scan reads so many leaves at once. */
 const SCANNED_LEAVES = 16;
@@ -226,15 +227,19 @@ export class SortedRun implements SortedKeys {
       }
     }
     const reads = [...unread];
-    for (let first = 0; first < reads.length; first += READS_MAX) {
-      const some = reads.slice(first, first + READS_MAX).map(([number, { fences, places }]) =>
+    const cache = this.#cache;
+    while (reads.length > 0) {
+      const count = Math.max(1, Math.min(READS_MAX, SHARED_READS_MAX - cache.readingCount));
+      const some = reads.splice(0, count).map(([number, { fences, places }]) =>
         this.#readLeaf(number, fences, places.length, (leaf) => {
           for (const place of places) search(leaf, place, Math.floor(number / SECTION_LEAVES));
         }),
       );
+      cache.readingCount += some.length;
       // No read may outlast the call.
-      for (const read of await Promise.allSettled(some))
-        if (read.status === "rejected") throw read.reason;
+      const results = await Promise.allSettled(some);
+      cache.readingCount -= some.length;
+      for (const read of results) if (read.status === "rejected") throw read.reason;
     }
     for (const [section, count] of vain)
       for (let miss = 0; miss < Math.min(count, MISSES_PER_FILTER); miss += 1)

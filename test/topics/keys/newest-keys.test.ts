@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { spansOf } from "../../../src/base/bytes.ts";
 import { KIB, MIB } from "../../../src/base/units.ts";
@@ -12,6 +13,8 @@ import { isOfKeyIndex } from "../../../src/storage/layout.ts";
 import { SortedBuffer } from "../../../src/storage/sorted-runs/sorted-buffer.ts";
 import { SortedRun } from "../../../src/storage/sorted-runs/sorted-run.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
+import { recordsOfKey } from "../../../src/topics/keys/key-format.ts";
+import { ALWAYS_WAIT } from "../../../src/topics/keys/key-query.ts";
 import { KeyMemory } from "../../../src/topics/keys/memory.ts";
 import { makeRandom } from "../../support/prng.ts";
 import { KeyedTopic } from "./keyed-topic.ts";
@@ -244,6 +247,37 @@ test("a partial file of records that the log has lost is not used for those in t
   append(topic, 2_000, other);
   await lookUp(topic, 500, other);
   await topic.replica.close();
+});
+
+test("look-ups of many keys together read few leaves at a time", async (t) => {
+  const fs = new SimFileSystem(makeRandom(1));
+  const topic = await KeyedTopic.open(fs, { ...OPTIONS, fileRecords: 2_000 });
+  await topic.catchUp();
+  await fill(topic, 2_000, LONG);
+  const saved = await topic.save();
+  await topic.replica.close();
+  const open = fs.open.bind(fs);
+  const reads = { running: 0, runningMax: 0 };
+  t.mock.method(fs, "open", async (...args: Parameters<typeof open>) => {
+    const file = await open(...args);
+    const read = file.read.bind(file);
+    file.read = async (target, at) => {
+      reads.running += 1;
+      reads.runningMax = Math.max(reads.runningMax, reads.running);
+      await setImmediate();
+      reads.running -= 1;
+      return await read(target, at);
+    };
+    return file;
+  });
+  const again = await KeyedTopic.open(fs, { ...OPTIONS, fileRecords: 2_000 }, saved);
+  const offsets = Array.from({ length: 100 }, (_, at) => 20 * at);
+  const keys = offsets.map((offset) => recordsOfKey(Buffer.from(keyOf(offset, LONG))));
+  const find = () => again.replica.keys.findLast(keys, { from: 0, before: 2_000 }, ALWAYS_WAIT);
+  for (const found of await Promise.all(Array.from({ length: 20 }, find)))
+    assert.deepEqual(found, offsets);
+  assert.ok(reads.runningMax > 64 && reads.runningMax < 300, `${reads.runningMax} reads`);
+  await again.replica.close();
 });
 
 test("long searches of many partitions take turns", async (t) => {

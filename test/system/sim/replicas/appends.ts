@@ -91,5 +91,6 @@ function storedRecords(turn: Turn) {
     key: turn.key().toString(),
     value: `${turn.unique()}`.padEnd(4_200 / count, "."),
   }));
-  return keptBatch(records, turn.draw.chance(0.8)).records;
+  const tombstones = turn.draw.chance(0.3) ? [{ key: turn.key().toString(), value: null }] : [];
+  return keptBatch([...records, ...tombstones], turn.draw.chance(0.8)).records;
 }
