@@ -7,6 +7,7 @@ import {
   TOPIC_SETTINGS as TOPIC,
 } from "../../src/base/setting-definitions.ts";
 import { SEEDS_MAX } from "../../src/base/setting-types.ts";
+import { POSTPONED_TOMBSTONES_MAX } from "../../src/cluster/maintenance/key-erasure.ts";
 import { CATALOGUE_BYTES_MAX } from "../../src/cluster/topic-registry.ts";
 import { HTTP_LIMITS, HTTP2_LIMITS } from "../../src/http/limits.ts";
 import * as kafka from "../../src/kafka/api.ts";
@@ -175,6 +176,7 @@ A stream whose client has not read anything for ${time(calls.REQUEST_LIMITS.stuc
 | Delay that a member can request for a record | ${time(DELAY_MS_MAX)} |
 | Delay of an appended record | ${time(TOPIC.maxDelayMs.fallback)} by default (\`max_delay\`) |
 | Delayed records of a partition that are not due | ${WAITING_RECORDS_MAX} |
+| Tombstones of a partition whose erasure is postponed for a job | ${POSTPONED_TOMBSTONES_MAX}. Beyond that, all later ones wait too. |
 | Size of a delayed record | ${bytes(COPY_OVERHEAD_BYTES)} less than that of other records |
 | Stored [schedules](schedules.md) of a partition | ${SCHEDULE_LIMITS.count} |
 | Pending records (in flight or waiting for redelivery) | ${adjustable(GROUP.openMax)} (\`max_open_records\`) |

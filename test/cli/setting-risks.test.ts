@@ -7,6 +7,7 @@ import { type TestContext, test } from "node:test";
 import type { ServerConnection } from "../../src/cli/server-connection.ts";
 import { examineAccess } from "../../src/cli/status/access-checks.ts";
 import type { Diagnosis } from "../../src/cli/status/diagnosis.ts";
+import { eventually } from "../support/eventually.ts";
 import { runCli } from "../support/in-process/cli.ts";
 import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { pasted } from "./support/shell.ts";
@@ -149,4 +150,20 @@ test("doctor lists a paused group after the risky settings of all topics", async
     (await warnings()).map(({ check }) => check),
     ["compaction", "pauses"],
   );
+});
+
+test("doctor names the job that keeps a deleted key, and its remedy lets the erasure finish", async (t) => {
+  const { say, warnings } = await startSite(t, { "retention-interval": "1s" });
+  await say("topic create orders --compaction-max-lag 1s");
+  await say("queue create orders billing");
+  await say("produce orders --key ann -m placed");
+  await say("produce orders --key ann --delete");
+  const find = async () => (await warnings()).find(({ check }) => check === "erasure");
+  await eventually("the warning", async () => (await find()) !== undefined);
+  const { what = "", fix } = (await find()) ?? {};
+  assert.match(what, /topic orders waits for job 0-0 of group billing$/);
+  const [, command] = /run proglog (.*)\.$/.exec(fix ?? "") ?? [];
+  await say(`${command} --yes`);
+  await say("delete-keys orders --key ann --erase --yes");
+  assert.equal(await find(), undefined);
 });

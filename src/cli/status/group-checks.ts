@@ -1,3 +1,4 @@
+import { printJob } from "../../base/erasure-status.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { printJobId } from "../../base/job-identity.ts";
 import { partitionName } from "../../base/partitions.ts";
@@ -49,7 +50,7 @@ export async function examineGroups(
         );
       }
       for (const group of groups) found.push(...(await examineGroup(server, group, hasRetention)));
-      if (hasRetention) found.push(...(await examineHolds(server, topic.name, groups)));
+      found.push(...(await examineHolds(server, topic.name, groups, hasRetention)));
     } catch (thrown) {
       const { reason } = failureOf(thrown);
       // After another error, such as a timeout, each further topic could take as long.
@@ -77,12 +78,13 @@ async function examineHolds(
   server: ServerConnection,
   topic: string,
   groups: readonly Group[],
+  hasRetention: boolean,
 ): Promise<Diagnosis[]> {
   const lagging = groups.filter(({ status }) => status?.lagRecords);
-  if (lagging.length === 0) return [];
+  if (lagging.length === 0 && !groups.some(({ status }) => status?.asideRecords)) return [];
   const found = await getTopic(server, { topic });
-  return lagging.flatMap((group) => {
-    const hold = describeHold(found, group);
+  const holds = lagging.flatMap((group) => {
+    const hold = hasRetention ? describeHold(found, group) : undefined;
     if (hold === undefined) return [];
     return warning(
       "retention",
@@ -90,6 +92,14 @@ async function examineHolds(
       hold.fix,
     );
   });
+  const [job] = [found, ...found.partitions].flatMap(({ status }) => {
+    const { dueTimeUnixUs = 0n, unfinishedJobs = [] } = status?.keyErasure ?? {};
+    return dueTimeUnixUs < Date.now() * 1_000 ? unfinishedJobs : [];
+  });
+  if (job === undefined) return holds;
+  const what = `the erasure of a deleted key in topic ${topic} waits for ${printJob(job)}`;
+  const fix = `Let the job run, or run proglog job cancel ${topic} ${job.group} ${job.jobId}.`;
+  return [...holds, warning("erasure", what, fix)];
 }
 
 async function examineGroup(

@@ -51,6 +51,8 @@ interface Planning {
   holders: ReadonlyMap<number, HoldingJob>;
   /** That search may take longer than a round. */
   proposing: Promise<Hold | undefined> | undefined;
+  /** The log says that a job makes an erasure late. */
+  isReported?: boolean;
 }
 
 /** What the leader of a topic has found out in its term. */
@@ -86,6 +88,7 @@ export class KeyErasurePlanner {
     // An erasure frees disk space, so it does not depend on an append.
     await this.deleteRemnants(replica).catch(this.#node.errors.tolerate(replica.entry.id));
     const isOnTime = !isOn || (await this.#proposeIfDue(replica, reports));
+    await this.#reportLate(replica);
     const { point, finishedIds } = this.#knownOf(replica);
     // The cancellations make the replicas purge their journals again.
     if (!(await this.cancelJobs(replica, point))) return isOnTime;
@@ -165,6 +168,22 @@ export class KeyErasurePlanner {
     const proposing = this.#propose(replica, reports, first).then((hold) => hold === undefined);
     proposing.catch(errors.tolerate(replica.entry.id));
     return (await waitFor(clock, SEARCH_WAIT_MS, proposing)) ?? false;
+  }
+
+  /** Logs when a job begins to keep a key beyond the topic's `compaction-max-lag`. */
+  async #reportLate(replica: LocalReplica): Promise<void> {
+    const { entry, machine } = replica;
+    const { planning } = this.#knownOf(replica);
+    const held = [...planning.holders.keys()].filter((offset) => this.holderOf(replica, offset));
+    const first = Math.min(...held);
+    const job = this.holderOf(replica, first);
+    const waitedUs = job ? this.#node.clock.wallUs() - (await appendTimeOf(machine, first)) : 0;
+    const isLate = job !== undefined && waitedUs > 2 * erasureWaitUsOf(machine);
+    if (isLate && !planning.isReported) {
+      const fields = { topic: entry.name, ...(await this.nameOf(replica, job)) };
+      this.#node.logger.warn("An unfinished job keeps a deleted key from being erased", fields);
+    }
+    planning.isReported = isLate;
   }
 
   /** Proposes an erasure that covers or postpones the tombstone at `first`, or waits for the one in progress. */
