@@ -55,8 +55,8 @@ type remainder struct {
 	nullHeaders map[int]string
 	// isKeylessTombstone permits a tombstone without a key.
 	isKeylessTombstone bool
-	// keepsHistory is true for a tombstone that has not erased its key. Its copy must not count as a new deletion.
-	keepsHistory bool
+	// isTombstone is true if the record was read as a tombstone. Its copy must not count as a new deletion.
+	isTombstone bool
 }
 
 func (r *remainder) isNull(position int, header Header) bool {
@@ -177,7 +177,7 @@ func (r *Record) appendOtherFields(encoded []byte) ([]byte, *Error) {
 	if r.Tombstone && len(r.Key) == 0 && (r.read == nil || !r.read.isKeylessTombstone) {
 		return nil, invalid("a tombstone needs a key")
 	}
-	if r.Tombstone && r.read != nil && r.read.keepsHistory {
+	if r.Tombstone && r.read != nil && r.read.isTombstone {
 		message.Erases = new(false)
 	}
 	for position, header := range r.Headers {
@@ -242,9 +242,8 @@ func decodeRecord(consumed *pb.ConsumedRecord, partition int) *StoredRecord {
 			}
 		}
 	}
-	isKeyless, keepsHistory := r.Tombstone && len(r.Key) == 0, r.Tombstone && !content.GetErases()
-	if isKeyless || keepsHistory || nullHeaders != nil {
-		r.read = &remainder{nullHeaders, isKeyless, keepsHistory}
+	if r.Tombstone || nullHeaders != nil {
+		r.read = &remainder{nullHeaders, r.Tombstone && len(r.Key) == 0, r.Tombstone}
 	}
 	return r
 }

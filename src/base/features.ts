@@ -21,6 +21,7 @@ export const FEATURES = {
   groupTombstones: [26, "New queues do not deliver tombstones."],
   keptTimes: [26, "Moving a consumer group back keeps the new times of its jobs."],
   endedIds: [26, "A deletion ends the record IDs of its key."],
+  hiddenJobs: [26, "Readers do not get the delayed records that were canceled."],
   deleteAction: [26, "Erasing needs the action `delete`."],
   keptTombstones: [26, "A Kafka producer's batch with null values stays compressed."],
 } as const;

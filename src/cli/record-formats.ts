@@ -328,7 +328,7 @@ export function parseJsonRecord(line: Uint8Array): JsonRecord {
   const clientTimeUs = readClientTime(fields["clientTimeUnixUs"]);
   const { deletion: isDeletion = false } = fields;
   if (typeof isDeletion !== "boolean") throw new LineError('"deletion" must be true or false');
-  // A line with an offset is a copy, which must not erase more than its original has.
+  // A line with an offset or with this field is a copy, which erases nothing.
   const { id, erases = "offset" in fields ? false : undefined } = fields;
   if (erases !== undefined && typeof erases !== "boolean")
     throw new LineError('"erases" must be true or false');
@@ -342,7 +342,7 @@ export function parseJsonRecord(line: Uint8Array): JsonRecord {
     headers: readHeaders(fields["headers"]),
     ...(clientTimeUs === undefined ? {} : { clientTimeUs }),
     ...(isDeletion && { isDeletion }),
-    ...(isDeletion && erases !== undefined && { erases }),
+    ...(isDeletion && erases !== undefined && { erases: false }),
   };
 }
 

@@ -32,6 +32,7 @@ import { type DelayHost, Releaser } from "./delivery/releaser.ts";
 import { GroupsHandle } from "./groups-handle.ts";
 import { JobsHandle } from "./jobs-handle.ts";
 import { Keeper, type KeepingTrim } from "./kept/keeper.ts";
+import { mayHaveDeletedJobs, withoutDeletedJobs } from "./keys/deleted-jobs.ts";
 import { IdLookups } from "./keys/id-lookups.ts";
 import { type OffsetRange, UNKNOWN } from "./keys/key-query.ts";
 import { PartitionKeyedRecords, type SearchedPartition } from "./keys/keyed-records.ts";
@@ -44,6 +45,7 @@ import { TemporaryProducers } from "./producers/temporary-producers.ts";
 import type { PartitionReader } from "./reading/reader.ts";
 import type { DeduplicationStatus, KafkaProducerBatch, UnchangedKeys } from "./records/appends.ts";
 import { keptTombstonesOf, type MarkedRecords, markTombstones } from "./records/erasing-mark.ts";
+import { deletedKeysOf } from "./records/id-hashes.ts";
 import { hashOfKey, toNumber } from "./records/key-hash.ts";
 import {
   checkKeyBelongs,
@@ -157,6 +159,7 @@ export class PartitionHandle implements Partition {
   readonly #dueTimes: DueTimes;
   readonly delays: Releaser;
   readonly schedules: Schedules;
+  readonly #hasLevel: HasLevel;
   readonly #idTableSize: number;
   readonly #streamRecordsEnd: StreamRecordsEnd;
   #idLookups: IdLookups | undefined;
@@ -174,8 +177,9 @@ export class PartitionHandle implements Partition {
     const { entry, replica, raft, isSynced, usage, clock, hasLevel, topicsBefore, delayHost } =
       options;
     this.#delayHost = delayHost;
+    this.#hasLevel = hasLevel;
     this.#idTableSize = options.idTableSize ?? RECORD_IDS_MAX;
-    this.delays = new Releaser(replica, raft, clock, delayHost);
+    this.delays = new Releaser(replica, raft, clock, delayHost, hasLevel);
     this.schedules = new Schedules({
       clock,
       table: () => {
@@ -370,6 +374,7 @@ export class PartitionHandle implements Partition {
     }
     const records = annotated?.records ?? sent;
     const bytes = recordBytes + records.count * RECORD_OVERHEAD_BYTES + PROPOSAL_BYTES;
+    const deletedKeys = this.#deletedKeysOf(batch, sent, annotated);
     const isKept = records instanceof KeptBatch && this.#replica.state.settings.compression === 1;
     if (isKept) records.dropRecords();
     const command: ProposedAppend = {
@@ -381,6 +386,7 @@ export class PartitionHandle implements Partition {
       unchanged: unchanged && this.#conditionOf(unchanged),
       annotations: annotated?.annotations,
       tombstones,
+      deletedKeys,
       streamRecords,
       kafkaProducer,
       transaction: batch.transaction,
@@ -450,6 +456,21 @@ export class PartitionHandle implements Partition {
     return isErasing || mayLackSetting ? { isErasing, isUnmarked: mayLackSetting } : undefined;
   }
 
+  /** The erasing tombstones of a batch, unless the topic is known to have no record IDs that they could end. */
+  #deletedKeysOf(batch: ProduceBatch, sent: RecordSpans, annotated: AnnotatedBatch | undefined) {
+    if (batch.mayHaveTombstones === false) return undefined;
+    const { state } = this.#replica;
+    const { eraseDeletedKeys: mode = ERASE_OFF } = state.settings;
+    if (mode === ERASE_OFF || (batch.isFromKafka && mode !== ERASE_ON)) return undefined;
+    const mayHaveIds =
+      state.hasIds ||
+      this.#idLookups !== undefined ||
+      !this.#raft.isLeaderReady ||
+      Boolean(annotated?.annotations.ids.length);
+    if (!mayHaveIds || !this.#hasLevel(LEVELS.endedIds)) return undefined;
+    return deletedKeysOf(sent, mode === ERASE_ON);
+  }
+
   /** The positions of a batch's states and closing marks. @throws RECORD_INVALID */
   #streamRecordsOf(sent: RecordSpans, { transaction }: ProduceBatch, { sender }: Appending) {
     // A batch that may have one is never kept.
@@ -469,10 +490,12 @@ export class PartitionHandle implements Partition {
     this.#idLookups ??= new IdLookups({
       replica: this.#replica,
       raft: this.#raft,
+      hasLevel: this.#hasLevel,
       tableSize: this.#idTableSize,
     });
-    return this.#idLookups.inTurn(ids, options.caller, async (lookup, failure) => {
-      const outcome = await this.#proposeAppend({ ...command, lookup }, bytes, options);
+    const batch = { ids, records: command.records };
+    return this.#idLookups.inTurn(batch, options.caller, async ({ failure, ...lookups }) => {
+      const outcome = await this.#proposeAppend({ ...command, ...lookups }, bytes, options);
       const isOutdated = outcome.kind === "refused" && outcome.reason === "NOT_LEADER";
       if (!isOutdated || failure === undefined) return outcome;
       throw failure instanceof ProglogError ? withOutcome(this.#gone ?? failure, "none") : failure;
@@ -751,12 +774,25 @@ export class PartitionHandle implements Partition {
   }
 
   readTail(offset: number, limits: ReadLimits): RecordRun | undefined {
+    return this.#readTail(this.#replica.reader, offset, limits);
+  }
+
+  #readTail(reader: PartitionReader, offset: number, limits: ReadLimits): RecordRun | undefined {
     this.#checkReadable();
-    return this.#replica.reader.readVisibleTail(offset, limits);
+    const run = reader.readVisibleTail(offset, limits);
+    return run && mayHaveDeletedJobs(this.#replica.state, run) ? undefined : run;
+  }
+
+  #readRun(reader: PartitionReader, offset: number, limits: ReadLimits): Promise<RecordRun> {
+    const replica = this.#replica;
+    const read = reader.readVisible(offset, limits);
+    return replica.state.delays.isUnused
+      ? read
+      : read.then((run) => withoutDeletedJobs(replica, run));
   }
 
   async readRun(offset: number, limits: ReadLimits): Promise<RecordRun> {
-    return await this.#reading(offset, (reader) => reader.readVisible(offset, limits));
+    return await this.#reading(offset, (reader) => this.#readRun(reader, offset, limits));
   }
 
   async readStored(offset: number, limits: ReadLimits): Promise<RecordRun> {
@@ -857,11 +893,9 @@ export class PartitionHandle implements Partition {
       status: () => ({ ...this.status(), nextOffset: reader.endOffset }),
       confirm: (options) => this.confirm(options),
       resolve: (start) => this.#reading(undefined, () => this.#resolve(reader, start)),
-      readTail: (offset, limits) => {
-        this.#checkReadable();
-        return reader.readVisibleTail(offset, limits);
-      },
-      readRun: (offset, limits) => this.#reading(offset, () => reader.readVisible(offset, limits)),
+      readTail: (offset, limits) => this.#readTail(reader, offset, limits),
+      readRun: (offset, limits) =>
+        this.#reading(offset, () => this.#readRun(reader, offset, limits)),
       readBatches: (offset, limits) =>
         this.#reading(offset, () => this.#readBatches(reader, offset, limits)),
       mayHaveFrom: (offset) => offset < reader.endOffset,

@@ -259,12 +259,13 @@ def test_a_record_that_was_read_can_be_appended() -> None:
 
 
 @pytest.mark.parametrize("erases", [None, False, True])
-def test_a_copied_tombstone_erases_only_if_its_original_does(erases: bool | None) -> None:
+def test_a_copied_tombstone_never_erases(erases: bool | None) -> None:
     message = ConsumedRecord(record={"key": b"k", "deletion": True})
     if erases is not None:
         message.record.erases = erases
     [copy] = encode_batch([to_record(Record(message, 0))]).records
-    assert (copy.HasField("erases") and not copy.erases) == (not erases)
+    assert copy.HasField("erases")
+    assert not copy.erases
 
 
 def test_a_lease_is_renewed_after_a_quarter(monkeypatch: pytest.MonkeyPatch) -> None:

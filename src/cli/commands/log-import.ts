@@ -2,7 +2,6 @@ import { realpath } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { CommandError, EXIT } from "../../base/command-errors.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
-import { ERASE_ON } from "../../base/setting-definitions.ts";
 import { printFirst } from "../../base/text.ts";
 import { toOffset } from "../../base/units.ts";
 import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
@@ -15,7 +14,6 @@ import { Log } from "../../storage/log.ts";
 import type { LogRecord } from "../../storage/log-types.ts";
 import { type FoundCopy, findAnyCopy } from "../../topics/delays/copies.ts";
 import { partitionOf } from "../../topics/records/partitioning.ts";
-import { erasesKeys } from "../../topics/state/erasure-point.ts";
 import type { PartitionState } from "../../topics/state/partition-state.ts";
 import { WriteError } from "../client/pipelined-writer.ts";
 import { COUNT, type Command, type CommandInput, flag } from "../command.ts";
@@ -83,7 +81,7 @@ export const logImportCommand: Command = {
     ...SERVER_FLAGS,
   ],
   details: [
-    "From a proglog topic directory, each record is imported with its key, value, headers and client time. Records that were removed, erased, trimmed or aborted are not imported. To find out which directory belongs to which topic, run `proglog log inspect DATA-DIR`; it shows topic names if the cluster metadata is intact.",
+    "From a proglog topic directory, each record is imported with its key, value, headers and client time. Records that were removed, trimmed or aborted, the histories of deleted keys, and canceled delayed records are not imported. To find out which directory belongs to which topic, run `proglog log inspect DATA-DIR`; it shows topic names if the cluster metadata is intact.",
     "From a log in the proglog-rs format, each record becomes the value of a new record. Trailing empty records that are not in the index are ignored, because proglog-rs pads its files with zeros, which look like empty records.",
     "In a topic that is partitioned by key, each record goes to the partition of its key, and records without a key are spread over all partitions. If the topic is partitioned by client, name a partition. Each partition of a source topic has its own directory, so import them one after another.",
     "Unless you set --skip-damaged, the import stops at the first corrupt record, after appending the records before it.",
@@ -225,8 +223,8 @@ interface ImportSource {
   readonly state: PartitionState | undefined;
   /** The number of copies of delayed records that {@link decode} has skipped, and whose originals were trimmed. */
   orphanCount: number;
-  /** The offsets of the delayed records whose cancellations {@link decode} has skipped. */
-  readonly canceled: number[];
+  /** The number of records that {@link decode} has skipped although they are not erased: see `ErasedKeys.drops`. */
+  droppedCount: number;
   /**
    * @returns undefined for a record that was removed, erased or aborted
    * @throws STORE_CORRUPT
@@ -260,7 +258,7 @@ async function openValues(fs: FileSystem): Promise<ImportSource> {
     decidedEnd: Number.POSITIVE_INFINITY,
     state: undefined,
     orphanCount: 0,
-    canceled: [],
+    droppedCount: 0,
     decode: ({ data }) => ({ value: data }),
   };
 }
@@ -278,6 +276,8 @@ async function openTopicLog(
   const erased = await ErasedKeys.read(log, {
     ...(await pendingErasureOf(fs, state, known?.extent.compacted)),
     start,
+    decidedEnd,
+    state,
     isAborted: (offset) => state?.transactions.aborted.has(offset) === true,
     nextReadable: (from, end) => nextReadable(log, from, end),
   });
@@ -291,15 +291,19 @@ async function openTopicLog(
     state,
     decidedEnd,
     orphanCount: 0,
-    canceled: [],
+    droppedCount: 0,
     decode(this: ImportSource, { offset, data }) {
       if (state?.transactions.aborted.has(offset)) return undefined;
       const record = decodeRecord(data, offset);
       if (record.kind === "removed" || erased.erases(record.body, offset)) return undefined;
+      if (erased.drops(record.body, offset)) {
+        this.droppedCount += 1;
+        return undefined;
+      }
       if (!findAnyCopy(record.body, 0, record.body.length, found)) return record;
       // The target makes its own copies of delayed records.
-      if (found.start === record.body.length) this.canceled.push(found.originalOffset);
-      else if (found.originalOffset < this.start) this.orphanCount += 1;
+      if (found.start < record.body.length && found.originalOffset < this.start)
+        this.orphanCount += 1;
       return undefined;
     },
   };
@@ -370,7 +374,6 @@ async function copy(
   context: CommandContext,
 ): Promise<void> {
   const { log } = source;
-  const erasesAll = source.state?.settings.eraseDeletedKeys === ERASE_ON;
   const skipsDamaged = input.has("skip-damaged");
   const undecided = Math.max(start, source.decidedEnd);
   const end = input.has("include-undecided") ? source.end : Math.min(source.end, undecided);
@@ -385,7 +388,7 @@ async function copy(
         const record = source.decode(frame);
         if (record !== undefined) {
           const target = topic.targetOf(at, record);
-          while (!target.add(at, record, erasesAll)) await target.send();
+          while (!target.add(at, record)) await target.send();
         }
         at = frame.offset + 1;
       }
@@ -407,6 +410,10 @@ async function copy(
   );
   if (expiredCount > 0)
     context.say(`Added ${plural(expiredCount, "record")} to delete expired streams`);
+  if (source.droppedCount > 0)
+    context.say(
+      `Left out ${plural(source.droppedCount, "record")} of deleted keys and canceled jobs`,
+    );
   if (topic.headers.notice !== undefined) context.say(topic.headers.notice);
   for (const warning of warningsOf(source, topic)) context.say(`Warning: ${warning}`);
   for (const { from, to } of missing) {
@@ -441,7 +448,7 @@ function placeOf({ targets }: ImportTopic): string {
 
 /** How the target differs from the imported topic, besides offsets and append times. */
 function warningsOf(
-  { kind, state, orphanCount, canceled }: ImportSource,
+  { kind, state, orphanCount }: ImportSource,
   { name: topic, targets }: ImportTopic,
 ): readonly string[] {
   const isCompacted = targets.some((target) => target.isCompacted);
@@ -467,14 +474,6 @@ function warningsOf(
       `skipped ${plural(orphanCount, "job")} that only consumer groups could still receive`,
     );
   }
-  const revived = canceled.filter((offset) =>
-    targets.some(({ positions }) => positions.has(offset)),
-  );
-  if (revived.length > 0) {
-    warnings.push(
-      `cancellations are not imported, so consumer groups will receive ${plural(revived.length, "canceled record")} (source offsets: ${listOf(revived)}). To cancel those that are not due, use proglog queue delayed and proglog queue cancel`,
-    );
-  }
   const wasCompacted = state === undefined ? isCompacted : state.settings.compaction === 1;
   if (wasCompacted && !isCompacted) {
     warnings.push(
@@ -483,11 +482,6 @@ function warningsOf(
   } else if (isCompacted && !wasCompacted) {
     warnings.push(
       `${topic} is compacted, so only the latest record of each key or stream will be kept`,
-    );
-  }
-  if (state !== undefined && erasesKeys(state) && targets.some((target) => !target.erasesKeys)) {
-    warnings.push(
-      `the source topic erased deleted keys but ${topic} does not, so records whose erasure was still waiting will stay there`,
     );
   }
   if (replacedStreams.length > 0) {

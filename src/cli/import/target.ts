@@ -118,28 +118,30 @@ export class ImportTarget {
 
   /**
    * Adds the record that has `offset` in the imported log to the batch.
-   * @param erasesAll the unmarked tombstones of the imported log erase their keys too
    * @returns false when the batch is full: {@link send} it, and add the record again
    */
-  add(offset: number, record: ImportedRecord, erasesAll = false): boolean {
+  add(offset: number, record: ImportedRecord): boolean {
     const isAdded =
       "value" in record
         ? this.#encoder.add(NO_KEY, record.value, 0, record.value.length)
-        : this.#addStored(record.body, offset, record.appendTimeUs, erasesAll);
+        : this.#addStored(record.body, offset, record.appendTimeUs);
     if (isAdded) this.positions.add(offset);
     return isAdded;
   }
 
-  #addStored(body: Uint8Array, offset: number, appendTimeUs: number, erasesAll: boolean): boolean {
+  #addStored(body: Uint8Array, offset: number, appendTimeUs: number): boolean {
     const sent = withoutServerHeaders(body);
-    // Such a topic would take an unmarked tombstone for a new deletion.
-    const marked = this.erasesKeys === "auto" ? withMark(sent, erasesAll) : sent;
-    if (!this.#encoder.addEncoded(this.streams.translate(marked, offset, appendTimeUs)))
+    if (!this.#encoder.addEncoded(this.streams.translate(this.#asCopy(sent), offset, appendTimeUs)))
       return false;
     if (sent.length === body.length) return true;
     const { headers } = fromBinary(RecordSchema, body.subarray(sent.length));
     this.#batch.set(this.#headers.split(headers).options);
     return true;
+  }
+
+  /** A topic with the default setting would take an unmarked tombstone for a new deletion. */
+  #asCopy(record: Uint8Array): Uint8Array {
+    return this.erasesKeys === "auto" ? withMark(record, false) : record;
   }
 
   /**
@@ -149,7 +151,9 @@ export class ImportTarget {
    */
   async finish(nowUs: number | undefined): Promise<number> {
     const expirations = nowUs === undefined ? [] : this.streams.expirations(nowUs);
-    for (const record of expirations) {
+    for (const expiration of expirations) {
+      // It may erase only what the import has brought.
+      const record = this.#firstOffset === 0 ? expiration : this.#asCopy(expiration);
       while (!this.#encoder.addEncoded(record)) await this.send();
     }
     if (this.#encoder.recordCount > 0) await this.send();

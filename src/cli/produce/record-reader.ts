@@ -11,6 +11,7 @@ import { LineError, LineSplitter } from "./line-splitter.ts";
 import type { InputParser, ParsedRecord } from "./parsed-record.ts";
 import type { ParserFactory } from "./parsers.ts";
 import type { InputRecord } from "./topic-writer.ts";
+import { WrittenKeys } from "./written-keys.ts";
 
 const CARRIAGE_RETURN = 13;
 /** The largest byte that is white space in JSON. */
@@ -56,6 +57,7 @@ export class RecordReader {
   readonly #parser: InputParser;
   readonly #watch: FormatWatch | undefined;
   readonly #copied = new CopiedHeaders();
+  #written: WrittenKeys | undefined;
   /** False if the user has asked for the bytes of each line as they are. */
   readonly #dropsMarks: boolean;
   #keylessCount = 0;
@@ -151,8 +153,18 @@ export class RecordReader {
     if (record.isDeletion) this.hasTombstone = true;
     const own = record.headers && this.#copied.split(record.headers);
     const frame = encodeFrame({ ...record, key, headers: own?.headers ?? this.#flags.headers });
-    const options = id === undefined ? own?.options : { ...own?.options, id };
+    const ownId = this.#deletesWritten(record, key) ? (id ?? "") : id;
+    const options = ownId === undefined ? own?.options : { ...own?.options, id: ownId };
     return this.#add(frame, key, value, 0, value.length, options, record.isDeletion);
+  }
+
+  /** Whether the record is a new deletion of a key that has a record earlier in an input with `--id`. See {@link WrittenKeys}. */
+  #deletesWritten({ isDeletion, erases }: ParsedRecord, key: Uint8Array): boolean {
+    if (this.#flags.id === undefined || !this.#flags.isJson) return false;
+    this.#written ??= new WrittenKeys();
+    if (isDeletion) return erases === undefined && this.#written.mayHave(key);
+    this.#written.add(key);
+    return false;
   }
 
   /** @param own the options of the line, which take precedence over those of the flags */

@@ -1,5 +1,6 @@
 import type { Clock } from "../../base/environment.ts";
 import { hasReason } from "../../base/errors.ts";
+import { type HasLevel, LEVELS } from "../../base/features.ts";
 import { Serial } from "../../base/serial.ts";
 import { KIB, MIB } from "../../base/units.ts";
 import type { Replica } from "../../raft/replica.ts";
@@ -67,6 +68,7 @@ export class Releaser implements PartitionDelays {
   readonly #raft: Replica<CommandOutcome, ProposedCommand>;
   readonly #clock: Clock;
   readonly #host: DelayHost;
+  readonly #hasLevel: HasLevel;
   /** A release is ignored if another one overtakes it, so releases and cancellations take turns. */
   readonly #turns = new Serial();
   #stopTimer = () => {};
@@ -87,11 +89,13 @@ export class Releaser implements PartitionDelays {
     raft: Replica<CommandOutcome, ProposedCommand>,
     clock: Clock,
     host: DelayHost,
+    hasLevel: HasLevel,
   ) {
     this.#replica = replica;
     this.#raft = raft;
     this.#clock = clock;
     this.#host = host;
+    this.#hasLevel = hasLevel;
   }
 
   list(fromOffset: number, limit: number): readonly Waiting[] {
@@ -148,7 +152,10 @@ export class Releaser implements PartitionDelays {
       const { delays, jobRequests } = this.#replica.state;
       if (!delays.waiting.has(offset) || jobRequests.has(effects.requestHash)) return false;
       const mark = dueMs === undefined ? cancellationOf(offset) : newTimeOf(offset, dueMs);
-      const outcome = await this.#proposeChange([mark], effects).finally(() => this.update());
+      const hides = dueMs === undefined && this.#hasLevel(LEVELS.hiddenJobs);
+      const outcome = await this.#proposeChange([mark], effects, hides).finally(() =>
+        this.update(),
+      );
       return outcome.kind === "due" && outcome.copies.length > 0;
     });
   }
@@ -160,9 +167,10 @@ export class Releaser implements PartitionDelays {
     await this.#proposeChange([], { forgetsIdAt: offset, requestHash: undefined });
   }
 
-  #proposeChange(copies: readonly Uint8Array[], effects: JobEffects) {
+  #proposeChange(copies: readonly Uint8Array[], effects: JobEffects, hides = false) {
     const seenOffset = this.#replica.state.nextOffset;
-    const command = { kind: "change-delayed", seenOffset, copies, effects } as const;
+    const kind = hides ? "cancel-delayed" : "change-delayed";
+    const command = { kind, seenOffset, copies, effects } as const;
     return this.#raft.propose(command, { bytes: PROPOSAL_BYTES, headroomBytes: PROPOSAL_BYTES });
   }
 

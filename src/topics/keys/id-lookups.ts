@@ -1,8 +1,17 @@
 import type { Abortable } from "../../base/abortable.ts";
+import type { RecordSpans } from "../../base/bytes.ts";
 import { withOutcome } from "../../base/errors.ts";
-import type { BatchAnnotations, FoundId, IdLookup } from "../records/annotations.ts";
+import { type HasLevel, LEVELS } from "../../base/features.ts";
+import type {
+  BatchAnnotations,
+  DeletionLookup,
+  FoundId,
+  IdLookup,
+} from "../records/annotations.ts";
 import type { PartitionState } from "../state/partition-state.ts";
+import { isEndedInState, lookUpDeletions, undecidedEndOf } from "./deletion-lookups.ts";
 import type { IdIndex } from "./id-index.ts";
+import type { Tombstones } from "./tombstones.ts";
 
 /** So many batches of a partition search its index at the same time. */
 const SEARCHES_MAX = 16;
@@ -10,19 +19,31 @@ const SEARCHES_MAX = 16;
 type Ids = BatchAnnotations["ids"];
 
 interface IdLookupsOptions {
-  readonly replica: { readonly state: PartitionState; readonly idIndex: IdIndex | undefined };
+  readonly replica: {
+    readonly state: PartitionState;
+    readonly idIndex: IdIndex | undefined;
+    readonly tombstones: Tombstones;
+  };
+  readonly hasLevel: HasLevel;
   readonly raft: { readonly isLeaderReady: boolean; readonly isSole: boolean };
   /** See `IdLookup.tableSize`. */
   readonly tableSize: number;
 }
 
-/** @param failure why the look-up is incomplete */
-type Propose<T> = (lookup: IdLookup | undefined, failure?: unknown) => Promise<T>;
+interface Result {
+  readonly lookup: IdLookup | undefined;
+  readonly deletionLookup?: DeletionLookup;
+  /** Why a look-up is incomplete or missing. */
+  readonly failure?: unknown;
+}
+
+type Propose<T> = (result: Result) => Promise<T>;
 
 interface Batch {
   readonly ids: Ids;
+  readonly records: RecordSpans;
   readonly propose: Propose<void>;
-  result?: { readonly lookup: IdLookup | undefined; readonly failure?: unknown };
+  result?: Result;
 }
 
 /**
@@ -56,15 +77,20 @@ export class IdLookups {
   }
 
   /** Calls `propose` when it is the batch's turn. That is at once, unless the index must be searched. */
-  inTurn<T>(ids: Ids, caller: Abortable | undefined, propose: Propose<T>): Promise<T> {
+  inTurn<T>(
+    { ids, records }: Pick<Batch, "ids" | "records">,
+    caller: Abortable | undefined,
+    propose: Propose<T>,
+  ): Promise<T> {
     return new Promise((resolve, reject) => {
       let stopListening: (() => void) | undefined;
       const batch: Batch = {
         ids,
-        propose: async (lookup, failure) => {
+        records,
+        propose: async (result) => {
           stopListening?.();
           try {
-            resolve(await propose(lookup, failure));
+            resolve(await propose(result));
           } catch (error) {
             reject(error);
           }
@@ -97,7 +123,7 @@ export class IdLookups {
     for (const batch of this.#started) {
       if (batch.result === undefined) break;
       this.#started.delete(batch);
-      void batch.propose(batch.result.lookup, batch.result.failure).then(() => {
+      void batch.propose(batch.result).then(() => {
         this.#pendingCount -= batch.ids.length;
         if (this.#waiting.size > 0) this.#advance();
       });
@@ -111,36 +137,55 @@ export class IdLookups {
     }
     const { replica, raft, tableSize } = this.#options;
     const { state, idIndex } = replica;
+    const { records } = batch;
+    const undecidedEnd = this.#undecidedEnd;
     const found: FoundId[] = [];
     const missing = batch.ids.filter(({ index, hash }) => {
       const known = state.ids.find(hash);
-      if (known !== undefined) found.push({ index, offset: known.offset, timeUs: known.timeUs });
-      return known === undefined;
+      if (known === undefined) return true;
+      const { offset, timeUs } = known;
+      found.push({ index, offset, timeUs });
+      // If the ID has ended, its next use may have been evicted before it.
+      return offset < undecidedEnd || isEndedInState(state, records, { index, offset });
     });
     // The IDs of an open transaction enter the table at its commit.
     const endOffset = state.staged.hasAnyId(missing) ? state.stableOffset : state.nextOffset;
     const { firstOffset: from = 0, endOffset: before = 0 } = state.ids.evicted ?? {};
-    if (missing.length === 0 || before === 0) {
+    const needsIndex = missing.length > 0 && before > 0;
+    if (!needsIndex && !this.#needsTombstones(found)) {
       batch.result = { lookup: { tableSize, endOffset, found } };
       return;
     }
     // Such a batch is proposed too, because a producer's retry is recognized before it would be refused.
     const incomplete = { tableSize, endOffset: 0, found };
-    if (idIndex === undefined || !raft.isLeaderReady) {
+    if ((needsIndex && idIndex === undefined) || !raft.isLeaderReady) {
       batch.result = { lookup: incomplete };
       return;
     }
+    const search = async (): Promise<Result> => {
+      const evicted = needsIndex ? await idIndex?.find(missing, { from, before }, raft.isSole) : [];
+      const lookup = { tableSize, endOffset, found: found.concat(evicted ?? []) };
+      if (!this.#needsTombstones(lookup.found)) return { lookup };
+      return { lookup, deletionLookup: await lookUpDeletions(replica, records, lookup.found) };
+    };
     this.#searchCount += 1;
-    void idIndex
-      .find(missing, { from, before }, raft.isSole)
-      .then(
-        (evicted) => ({ lookup: { tableSize, endOffset, found: found.concat(evicted) } }),
-        (failure: unknown) => ({ lookup: incomplete, failure }),
-      )
+    void search()
+      .catch((failure: unknown) => ({ lookup: incomplete, failure }))
       .then((result) => {
         batch.result = result;
         this.#searchCount -= 1;
         this.#advance();
       });
+  }
+
+  /** See `undecidedEndOf`. */
+  get #undecidedEnd(): number {
+    const { hasLevel, replica } = this.#options;
+    return hasLevel(LEVELS.endedIds) ? undecidedEndOf(replica.state) : 0;
+  }
+
+  #needsTombstones(found: readonly FoundId[]): boolean {
+    const end = found.length === 0 ? 0 : this.#undecidedEnd;
+    return end > 0 && found.some(({ offset }) => offset < end);
   }
 }

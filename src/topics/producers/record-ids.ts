@@ -9,11 +9,17 @@ import {
 } from "../../base/bytes.ts";
 import { assert } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
-import { type BatchAnnotations, ID_HASH_BYTES, type IdLookup } from "../records/annotations.ts";
+import {
+  type BatchAnnotations,
+  ID_HASH_BYTES,
+  type IdLookup,
+  nameOfHash,
+} from "../records/annotations.ts";
 import type { DeduplicationStatus, DuplicateRecord } from "../records/appends.ts";
 import { RELAY_OWNER } from "../records/id-hashes.ts";
 import { EvictedIds } from "./evicted-ids.ts";
 import { earliestTimeUs, expiryInDoubt, type IdClock } from "./id-clock.ts";
+import type { KeyLives } from "./key-lives.ts";
 
 /** The IDs that a table holds. Outcomes depend on this number and the next ones, so they never change. */
 export const RECORD_IDS_MAX = 100_000;
@@ -82,6 +88,11 @@ export class RecordIdTable {
     return this.count === 0 ? 0 : this.#timesUs[this.#end - 1]!;
   }
 
+  /** Whether an append could repeat one of its IDs, or an evicted one. */
+  get hasAny(): boolean {
+    return this.count > 0 || (this.evicted?.endOffset ?? 0) > 0;
+  }
+
   get isUnused(): boolean {
     return this.count === 0 && this.#evictedCount === 0 && this.evicted === undefined;
   }
@@ -130,18 +141,33 @@ export class RecordIdTable {
    * The records of a batch that repeat an ID from before `firstOffset`, or one of the same batch. It changes nothing. IDs
    * from `firstOffset` on are ignored, so the result is the same after the batch has been appended there.
    */
-  duplicatesIn(batch: IdBatch, firstOffset: number, windowMs: number): DuplicateRecord[] {
+  duplicatesIn(
+    batch: IdBatch,
+    firstOffset: number,
+    windowMs: number,
+    lives?: KeyLives,
+  ): DuplicateRecord[] {
     const ids = batch.annotations?.ids ?? [];
     const isExpired = expiryInDoubt(batch, windowMs);
     const evicted = this.#evictedIn(batch, earliestTimeUs(batch) - windowMs * 1_000);
+    const storedOffsetOf = ({ index, hash }: BatchAnnotations["ids"][number]) => {
+      const kept = this.find(hash);
+      const lookedUp = evicted?.get(index);
+      // An ID that has ended may still be in the table when its next use is evicted.
+      const isStale = lives && kept && lookedUp && lookedUp.offset > kept.offset;
+      const found = isStale ? lookedUp : (kept ?? lookedUp);
+      if (found === undefined || found.offset >= firstOffset) return undefined;
+      return isExpired?.(found.timeUs) ? undefined : found.offset;
+    };
+    lives?.findRepeatedTombstones(storedOffsetOf);
     const duplicates: DuplicateRecord[] = [];
     const inBatch = new Map<string, number>();
-    for (const { index, hash } of ids) {
-      const found = this.find(hash) ?? evicted?.get(index);
-      const known = found === undefined || isExpired?.(found.timeUs) ? firstOffset : found.offset;
-      const name = ids.length === 1 ? "" : Reflect.apply(String.fromCharCode, undefined, hash);
-      const offset = known < firstOffset ? known : inBatch.get(name);
-      if (offset === undefined) inBatch.set(name, firstOffset + index - duplicates.length);
+    for (const id of ids) {
+      const { index } = id;
+      const name = ids.length === 1 ? "" : nameOfHash(id.hash);
+      const offset = inBatch.get(name) ?? storedOffsetOf(id);
+      if (offset === undefined || lives?.hasEnded(index, offset, duplicates))
+        inBatch.set(name, firstOffset + index - duplicates.length);
       else duplicates.push({ index, offset });
     }
     return duplicates;

@@ -209,7 +209,8 @@ export class PartitionReader {
   }
 
   #visible(run: RecordRun, { endOffset }: ReadLimits): RecordRun {
-    return withoutCopies(withoutStreamRecords(run), this.#state.delays, endOffset);
+    const { canceled, delays } = this.#state;
+    return canceled.hide(withoutCopies(withoutStreamRecords(run), delays, endOffset));
   }
 
   /** The offset after the last record below `before` that may be visible to readers. */

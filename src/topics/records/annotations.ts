@@ -37,6 +37,26 @@ export const ID_LOOKUP = struct({
 
 export type IdLookup = Decoded<typeof ID_LOOKUP>;
 
+/** The erasing tombstones of a batch, in ascending order of `index`, with the hashes of their keys. See `EndedIds`. */
+export const DELETED_KEYS = listOf(struct({ index: INTEGER, hash: bytesOf(ID_HASH_BYTES) }));
+
+export type DeletedKeys = Decoded<typeof DELETED_KEYS>;
+
+/** What the leader has found out about the records that a batch repeats. See `lookUpDeletions`. */
+export const DELETION_LOOKUP = struct({
+  /** It has considered all tombstones below this offset. */
+  endOffset: INTEGER,
+  /** The records whose IDs those have ended. */
+  endedOffsets: listOf(INTEGER),
+});
+
+export type DeletionLookup = Decoded<typeof DELETION_LOOKUP>;
+
+/** A hash as the key of a map. */
+export function nameOfHash(hash: Uint8Array): string {
+  return Reflect.apply(String.fromCharCode, undefined, hash);
+}
+
 interface Indexed {
   readonly index: number;
 }

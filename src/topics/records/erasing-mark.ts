@@ -1,7 +1,7 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 /*
  * The field `erases` of a tombstone (ADR 105). Unless a topic lets every tombstone erase, only those with the value true do.
- * The leader fills the field in, so a tombstone keeps its meaning wherever it is copied or restored.
+ * Only the leader sets it to true, so a tombstone that arrives with the field is a copy, and must not erase in its target.
  */
 
 import { ByteWriter, concat, type RecordSpans } from "../../base/bytes.ts";
@@ -60,7 +60,7 @@ export interface MarkedRecords {
 }
 
 /**
- * Adds the field to the tombstones that lack it. The records are copied only if one of them changes.
+ * Adds the field to the tombstones that lack it, and overrides it with false in the others. The records are copied only if one of them changes.
  * @param markAt returns the value for the record with that index, or undefined to leave it as it is
  */
 export function markTombstones(
@@ -73,7 +73,7 @@ export function markTombstones(
   for (let at = 0; at < count; at += 1) {
     if (!isKeyedTombstone(bytes, starts[at]!, ends[at]!)) continue;
     const own = markOf(bytes, starts[at]!, ends[at]!);
-    const mark = own ?? markAt(at);
+    const mark = own === undefined ? markAt(at) : false;
     isErasing ||= mark === true;
     isUnmarked ||= mark === undefined;
     if (mark !== own) added.set(at, mark ? ERASES : ERASES_NOTHING);

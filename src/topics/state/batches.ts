@@ -23,6 +23,10 @@ import {
   type BatchAnnotations,
   checkAnnotations,
   checkIndexes,
+  DELETED_KEYS,
+  DELETION_LOOKUP,
+  type DeletedKeys,
+  type DeletionLookup,
   ID_LOOKUP,
   type IdLookup,
 } from "../records/annotations.ts";
@@ -33,6 +37,8 @@ import { ENLISTMENT, type Enlistment } from "../transactions/commands.ts";
 /**
  * Batches of records in a topic's entries (see `commands.ts`), each as
  *
+ *     [248 u8][look-up of deletions: see DELETION_LOOKUP]?
+ *     [250 u8][its erasing tombstones: see DELETED_KEYS]?
  *     [249 u8][count varint][index varint] per tombstone of a stored batch that erases nothing?
  *     [252 u8][count varint][index varint] per state or closing mark of an HTTP stream?
  *     [253 u8][its tombstones: see TOMBSTONE_FACTS]?
@@ -73,6 +79,10 @@ const STREAM_RECORDS_PREFIX = 252;
 const POSITIONS = listOf(struct({ index: INTEGER }));
 const HAS_DELETIONS_KEY = 4_096;
 const DELETIONS_KEY_PREFIX = 251;
+const HAS_DELETED_KEYS = 8_192;
+const DELETED_KEYS_PREFIX = 250;
+const HAS_DELETION_LOOKUP = 32_768;
+const DELETION_LOOKUP_PREFIX = 248;
 const HAS_KEPT_TOMBSTONES = 16_384;
 const KEPT_TOMBSTONES_PREFIX = 249;
 /** The conditions that are allowed in entries of kinds 1 and 5. */
@@ -88,13 +98,15 @@ export const CONDITIONS_OF_STORED = CONDITIONS_OF_KAFKA | HAS_STORED_BATCH;
 /** The conditions that are allowed in entries of kind 28. */
 export const CONDITIONS_OF_TRANSACTIONS = CONDITIONS_OF_STORED | HAS_TRANSACTION;
 /** The conditions that are allowed in entries of kind 48. */
-export const CONDITIONS_ALL =
+export const CONDITIONS_OF_LOOKUPS =
   CONDITIONS_OF_TRANSACTIONS |
   HAS_LOOKUP |
   HAS_TOMBSTONES |
   HAS_STREAM_RECORDS |
   HAS_DELETIONS_KEY |
   HAS_KEPT_TOMBSTONES;
+/** The conditions that are allowed in entries of kind 50. */
+export const CONDITIONS_ALL = CONDITIONS_OF_LOOKUPS | HAS_DELETED_KEYS | HAS_DELETION_LOOKUP;
 
 /** See `MarkedRecords`. With these facts, applying a batch need not parse its records. */
 const TOMBSTONE_FACTS = struct({ isErasing: FLAG, isUnmarked: FLAG });
@@ -116,6 +128,9 @@ interface AppendConditions {
   /** Only a batch with record IDs has one. */
   readonly lookup?: IdLookup | undefined;
   readonly tombstones?: Decoded<typeof TOMBSTONE_FACTS> | undefined;
+  /** Absent if the batch has none, or the topic has no record IDs that they could end. */
+  readonly deletedKeys?: DeletedKeys | undefined;
+  readonly deletionLookup?: DeletionLookup | undefined;
   /** The positions of the states and closing marks of HTTP streams, rising. A transaction has none. */
   readonly streamRecords?: Decoded<typeof POSITIONS> | undefined;
   readonly kafkaProducer?: KafkaProducerBatch | undefined;
@@ -149,6 +164,8 @@ export interface AppendCommand extends AppendConditions {
   readonly otherTimesUs?: readonly number[];
   /** 1 or more. */
   readonly recordCount: number;
+  /** Its records as places in the entry, if some have IDs. */
+  readonly idRecords?: RecordSpans | undefined;
 }
 
 /**
@@ -237,10 +254,13 @@ function encodeConditions(batch: AppendConditions): Uint8Array {
     (annotations === undefined ? 0 : HAS_ANNOTATIONS) |
     (kafkaProducer === undefined ? 0 : HAS_KAFKA_PRODUCER) |
     (stored === undefined ? 0 : HAS_STORED_BATCH);
-  const { streamRecords, keptTombstones } = batch;
-  if (conditions === 0 && (transaction ?? tombstones ?? streamRecords) === undefined)
+  const { streamRecords, keptTombstones, deletedKeys, deletionLookup } = batch;
+  if (conditions === 0 && (transaction ?? tombstones ?? streamRecords ?? deletedKeys) === undefined)
     return NO_CONDITIONS;
   const writer = new ByteWriter();
+  if (deletionLookup !== undefined)
+    DELETION_LOOKUP.write(writer.u8(DELETION_LOOKUP_PREFIX), deletionLookup);
+  if (deletedKeys !== undefined) DELETED_KEYS.write(writer.u8(DELETED_KEYS_PREFIX), deletedKeys);
   if (keptTombstones !== undefined)
     POSITIONS.write(writer.u8(KEPT_TOMBSTONES_PREFIX), keptTombstones);
   if (streamRecords !== undefined) POSITIONS.write(writer.u8(STREAM_RECORDS_PREFIX), streamRecords);
@@ -318,6 +338,12 @@ export class BatchReader {
   }
 
   read(clockUs: number): AppendCommand {
+    const deletionLookup = this.#prefixed(
+      HAS_DELETION_LOOKUP,
+      DELETION_LOOKUP_PREFIX,
+      DELETION_LOOKUP,
+    );
+    const deletedKeys = this.#prefixed(HAS_DELETED_KEYS, DELETED_KEYS_PREFIX, DELETED_KEYS);
     const keptTombstones = this.#prefixed(HAS_KEPT_TOMBSTONES, KEPT_TOMBSTONES_PREFIX, POSITIONS);
     const streamRecords = this.#prefixed(HAS_STREAM_RECORDS, STREAM_RECORDS_PREFIX, POSITIONS);
     const tombstones = this.#prefixed(HAS_TOMBSTONES, TOMBSTONES_PREFIX, TOMBSTONE_FACTS);
@@ -341,6 +367,7 @@ export class BatchReader {
     if (annotations !== undefined) checkAnnotations(annotations, recordCount);
     if (streamRecords !== undefined) checkIndexes(streamRecords, recordCount);
     if (keptTombstones !== undefined) checkIndexes(keptTombstones, stored?.count ?? 0);
+    if (deletedKeys !== undefined) checkIndexes(deletedKeys, recordCount);
     if (recordCount === 0) throw new MalformedBytesError("An append has no records");
     if (this.#starts === NO_PLACES) this.expect(recordCount);
     if (stored === undefined) this.#records(recordCount);
@@ -361,7 +388,16 @@ export class BatchReader {
       stored,
       transaction,
       recordCount,
+      ...(deletedKeys && { deletedKeys }),
+      ...(deletionLookup && { deletionLookup }),
+      ...(annotations?.ids.length && { idRecords: this.#lastRecords(recordCount) }),
     };
+  }
+
+  #lastRecords(count: number): RecordSpans {
+    const [first, end] = [this.#count - count, this.#count];
+    const [starts, ends] = [this.#starts.subarray(first, end), this.#ends.subarray(first, end)];
+    return { bytes: this.#bytes, starts, ends, count };
   }
 
   /** The lengths, then the records. */

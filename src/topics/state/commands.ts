@@ -46,6 +46,7 @@ import {
   CONDITIONS_OF_APPEND,
   CONDITIONS_OF_KAFKA,
   CONDITIONS_OF_KEYS,
+  CONDITIONS_OF_LOOKUPS,
   CONDITIONS_OF_STORED,
   CONDITIONS_OF_TRANSACTIONS,
   encodeBatches,
@@ -66,7 +67,7 @@ import { RECORD_SIZES } from "./record-sizes.ts";
  *     7 appends   as kind 5, with 1 batch or more, and with the conditions 8 and 16
  *     8 groups    [leader's monotonic clock, ms: varint][command count varint]
  *                 [appends before it varint][length varint][command: see writeGroupCommand] per command
- *                 [entry of kind 1, 5, 7, 15, 17, 27, 28 or 48]? with the appends, if there are any
+ *                 [entry of kind 1, 5, 7, 15, 17, 27, 28, 48 or 50]? with the appends, if there are any
  *                 From feature level 15 on, a command may also be [64 u8][see TRANSACTION_COMMAND]
  *    15 appends   as kind 7, and with annotations (32), from feature level 9 on
  *    17 appends   as kind 15, and with Kafka's producers (64), from feature level 10 on
@@ -75,6 +76,7 @@ import { RECORD_SIZES } from "./record-sizes.ts";
  *    27 appends   as kind 17, and with stored batches (128), whose records are not in the count, from feature level 13 on
  *    28 appends   as kind 27, and with transactions, from feature level 15 on
  *    48 appends   as kind 28, and with look-ups of record IDs and facts about tombstones, from feature level 25 on
+ *    50 appends   as kind 48, and with the keys whose record IDs end, from feature level 26 on
  *
  * Kinds 5 and 7 are several commands of kind 1 that came while an entry was being journalled: each is
  * judged by itself, one after the other, as if it had an entry of its own. Kind 7 is used only when a batch
@@ -97,6 +99,7 @@ const KIND_CLOCK_IN_DOUBT = 24;
 const KIND_STORED_APPENDS = 27;
 const KIND_TRANSACTIONAL_APPENDS = 28;
 const KIND_LOOKED_UP_APPENDS = 48;
+const KIND_DELETING_APPENDS = 50;
 
 /** No command of a consumer group begins with this byte. */
 const TRANSACTION_PREFIX = 64;
@@ -112,7 +115,8 @@ const CONDITIONS_BY_KIND: Readonly<Record<number, number>> = {
   [KIND_KAFKA_APPENDS]: CONDITIONS_OF_KAFKA,
   [KIND_STORED_APPENDS]: CONDITIONS_OF_STORED,
   [KIND_TRANSACTIONAL_APPENDS]: CONDITIONS_OF_TRANSACTIONS,
-  [KIND_LOOKED_UP_APPENDS]: CONDITIONS_ALL,
+  [KIND_LOOKED_UP_APPENDS]: CONDITIONS_OF_LOOKUPS,
+  [KIND_DELETING_APPENDS]: CONDITIONS_ALL,
 };
 
 const SETTING_NAMES: Codec<readonly StoredSettingName[]> = {
@@ -166,6 +170,8 @@ const END_RESTORE_EXACT: Codec<
 };
 
 const LOSSES = listOf(struct({ group: TEXT, total: INTEGER }));
+
+const DELAYED_CHANGE = struct({ seenOffset: INTEGER, copies: listOf(BYTES), effects: JOB_EFFECTS });
 
 /** Commands that have an entry of their own. */
 const SINGLE_COMMANDS = {
@@ -223,10 +229,9 @@ const SINGLE_COMMANDS = {
   /** As `restore`. Consecutive offsets without a record share one frame. */
   "restore-sparse": [30, struct({ source: TEXT, block: REST })],
   /** As `release`, for a cancellation or a new time. The effects apply unless copies are ignored. */
-  "change-delayed": [
-    31,
-    struct({ seenOffset: INTEGER, copies: listOf(BYTES), effects: JOB_EFFECTS }),
-  ],
+  "change-delayed": [31, DELAYED_CHANGE],
+  /** As `change-delayed`, and readers no longer get the originals that it cancels (`delays/canceled.ts`). */
+  "cancel-delayed": [51, DELAYED_CHANGE],
   /** Notes that the topic is read by key, so that every replica keeps its key index. */
   "index-keys": [32, struct({})],
   /** As `trim`, with the leader's count of the records that consumer groups lose (`delivery/loss-count.ts`). */
@@ -377,6 +382,7 @@ const EARLY_KINDS: ReadonlySet<ProposedCommand["kind"]> = new Set([
   "open-above",
   "release",
   "change-delayed",
+  "cancel-delayed",
   "register-schedule",
   "delete-schedule",
   "sizes",
@@ -483,7 +489,13 @@ function kindOfAppends(batches: readonly ProposedAppend[]): number {
   return kind;
 }
 
+/** Whether the batch needs the feature level at which deletions end record IDs. */
+export function concernsDeletions({ deletedKeys, deletionLookup }: ProposedAppend): boolean {
+  return deletedKeys !== undefined || deletionLookup !== undefined;
+}
+
 function kindOfAppend(batch: ProposedAppend): number {
+  if (concernsDeletions(batch)) return KIND_DELETING_APPENDS;
   if (batch.lookup !== undefined || batch.tombstones !== undefined) return KIND_LOOKED_UP_APPENDS;
   if ((batch.streamRecords ?? batch.keptTombstones) !== undefined) return KIND_LOOKED_UP_APPENDS;
   if (batch.unchanged?.endsWithDeletions) return KIND_LOOKED_UP_APPENDS;

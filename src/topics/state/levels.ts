@@ -3,7 +3,7 @@
 import type { ProglogError } from "../../base/errors.ts";
 import { type HasLevel, LEVELS, levelRefusal, needLevel } from "../../base/features.ts";
 import type { GroupCommand } from "../groups/commands.ts";
-import type { ProposedCommand } from "./commands.ts";
+import { concernsDeletions, type ProposedCommand } from "./commands.ts";
 import { hasExceptions } from "./erasure-point.ts";
 import type { PartitionState } from "./partition-state.ts";
 
@@ -20,6 +20,10 @@ export function refusalOfCommand(
   hasLevel: HasLevel,
   command: ProposedCommand,
 ): ProglogError | undefined {
+  if (command.kind === "append" && concernsDeletions(command))
+    return levelRefusal(hasLevel, LEVELS.endedIds, "end the record IDs of a deleted key");
+  if (command.kind === "cancel-delayed")
+    return levelRefusal(hasLevel, LEVELS.hiddenJobs, "hide a canceled job from readers");
   if (ERASURE_COMMANDS.has(command.kind))
     return levelRefusal(hasLevel, LEVELS.heldErasure, `replicate the command "${command.kind}"`);
   if (command.kind === "append" && command.keptTombstones !== undefined)
@@ -59,6 +63,10 @@ function refusalOfGroupCommand(
 
 /** Refuses an archived state that a server of the previous release could not read. @throws FEATURE_LEVEL_LOW */
 export function needLevelOfState(hasLevel: HasLevel, archived: PartitionState): void {
+  if (!archived.endedIds.isUnused)
+    needLevel(hasLevel, LEVELS.endedIds, "restore a topic in which deletions have ended IDs");
+  if (!archived.canceled.isUnused)
+    needLevel(hasLevel, LEVELS.hiddenJobs, "restore a topic with these canceled jobs");
   if (hasExceptions(archived.keyErasure))
     needLevel(hasLevel, LEVELS.heldErasure, "restore a topic with a postponed erasure");
   if (archived.kept.isUsed)

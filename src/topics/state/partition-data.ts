@@ -18,12 +18,14 @@ import {
 } from "../../base/codec.ts";
 import { PartsWriter, writeParts } from "../../base/parts-writer.ts";
 import { needsKeyIndex, TOPIC_SETTING_TABLE, type TopicSettings } from "../definitions/settings.ts";
+import { CanceledOriginals } from "../delays/canceled.ts";
 import { ERASURE, type Erasure, NO_ERASURE } from "../delays/erasure.ts";
 import { KeptJobs } from "../delays/kept-jobs.ts";
 import { DelayTable } from "../delays/table.ts";
 import { RecentRequests } from "../groups/jobs/commands.ts";
 import { KafkaOffsetTable } from "../groups/kafka-offsets.ts";
 import { GroupTable } from "../groups/table.ts";
+import { EndedIds } from "../producers/ended-ids.ts";
 import { ScopedTokens } from "../producers/fencing.ts";
 import { KafkaProducerTable } from "../producers/kafka-producers.ts";
 import { ProducerTable } from "../producers/producers.ts";
@@ -102,7 +104,9 @@ interface SectionData {
   compaction: CompactionPoint;
   restore: RestorePoint | undefined;
   ids: RecordIdTable;
+  endedIds: EndedIds;
   delays: DelayTable;
+  canceled: CanceledOriginals;
   kafkaProducers: KafkaProducerTable;
   kafkaOffsets: KafkaOffsetTable;
   archived: ArchivedPoint;
@@ -150,7 +154,9 @@ export function newPartitionData(extent: PartitionExtent): PartitionData {
     compaction: NOT_COMPACTED,
     restore: undefined,
     ids: new RecordIdTable(),
+    endedIds: new EndedIds(),
     delays: new DelayTable(),
+    canceled: new CanceledOriginals(),
     kafkaProducers: new KafkaProducerTable(),
     kafkaOffsets: new KafkaOffsetTable(),
     archived: NOT_ARCHIVED,
@@ -337,6 +343,18 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
     tag: 30,
     codec: INTEGER,
     isUsed: (end) => end > 0,
+  },
+  endedIds: {
+    tag: 31,
+    codec: codecOf(EndedIds),
+    isUsed: (table) => !table.isUnused,
+    isLarge: true,
+  },
+  canceled: {
+    tag: 32,
+    codec: codecOf(CanceledOriginals),
+    isUsed: (originals) => !originals.isUnused,
+    isLarge: true,
   },
   // A restore takes the runs from the records.
   kept: {

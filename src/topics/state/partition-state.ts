@@ -8,6 +8,7 @@ import {
   TOPIC_SETTING_TABLE,
   type TopicSettings,
 } from "../definitions/settings.ts";
+import type { CanceledOriginals } from "../delays/canceled.ts";
 import { type Erasure, erasureAfter } from "../delays/erasure.ts";
 import type { KeptJobs } from "../delays/kept-jobs.ts";
 import { type DelayTable, TOO_MANY_DELAYED, WAITING_RECORDS_MAX } from "../delays/table.ts";
@@ -15,8 +16,10 @@ import type { GroupCommand } from "../groups/commands.ts";
 import type { JobEffects, RecentRequests } from "../groups/jobs/commands.ts";
 import type { KafkaOffsetTable } from "../groups/kafka-offsets.ts";
 import type { GroupOutcome, GroupTable, LeaderClock } from "../groups/table.ts";
+import { type Deletion, EndedIds } from "../producers/ended-ids.ts";
 import { latestTimeUs } from "../producers/id-clock.ts";
 import { KafkaProducerTable, refusalOfPlainBatch } from "../producers/kafka-producers.ts";
+import { KeyLives } from "../producers/key-lives.ts";
 import { clientIdOf } from "../producers/producer-owners.ts";
 import { type AppendedBatch, ProducerTable } from "../producers/producers.ts";
 import type { RecordIdTable } from "../producers/record-ids.ts";
@@ -307,6 +310,15 @@ export class PartitionState {
     return this.#data.ids;
   }
 
+  get endedIds(): EndedIds {
+    return this.#data.endedIds;
+  }
+
+  /** Whether a deletion could end a record ID, counting those of open transactions. */
+  get hasIds(): boolean {
+    return this.#data.ids.hasAny || this.#data.staged.idCount > 0;
+  }
+
   /** Undefined if the topic has no record IDs and has evicted none. */
   deduplicationAt(nowUs: number): DeduplicationStatus | undefined {
     return this.#data.ids.status(nowUs, idWindowMsOf(this.#data.settings));
@@ -364,6 +376,10 @@ export class PartitionState {
 
   get kept(): KeptJobs {
     return this.#data.kept;
+  }
+
+  get canceled(): CanceledOriginals {
+    return this.#data.canceled;
   }
 
   get streamRecords(): OffsetRanges {
@@ -441,6 +457,7 @@ export class PartitionState {
     // It changes nothing else, because no upload follows it.
     if (command.kind === "archived") return this.#setArchived(command);
     if (data.ids.count > 0) data.ids.expire(command, idWindowMsOf(data.settings));
+    if (!data.endedIds.isUnused && !this.hasIds) data.endedIds = new EndedIds();
     switch (command.kind) {
       case "append":
         return this.#append(command, keys);
@@ -501,8 +518,10 @@ export class PartitionState {
         return { kind: "compacted" };
       case "release":
         return this.#release(command);
-      case "change-delayed": {
+      case "change-delayed":
+      case "cancel-delayed": {
         const outcome = this.#release({ ...command, kind: "release", lost: [] });
+        if (command.kind === "cancel-delayed") data.canceled.note(outcome.copies);
         if (outcome.copies.length === command.copies.length) this.#jobChanged(command.effects);
         for (const { state } of data.groups.all()) state.jobs.wasChanged ||= state.jobs.isStarted;
         return outcome;
@@ -628,10 +647,26 @@ export class PartitionState {
     if (ofIds !== undefined) return ofIds;
     // The service retries after this reason, and the leader then looks the IDs up again.
     if (data.ids.isOutdated(command)) return refuse("NOT_LEADER", {});
-    const duplicates = this.#duplicatesIn(command, data.nextOffset);
+    const lives = command.annotations && KeyLives.of(data.endedIds, command, data.nextOffset);
+    const duplicates = this.#duplicatesIn(command, data.nextOffset, lives);
+    if (lives?.isUndecided) return refuse("NOT_LEADER", {});
     if (duplicates?.length === recordCount) return this.#acceptRepeat(command, duplicates);
     const refusal = this.#refusal(command, keys) ?? this.#refuseDelays(command, duplicates);
-    return refusal ?? this.#accept(command, duplicates);
+    if (refusal !== undefined) return refusal;
+    const outcome = this.#accept(command, duplicates);
+    if (command.deletedKeys !== undefined) this.#endIds(command, outcome);
+    return outcome;
+  }
+
+  #endIds({ deletedKeys = [], transaction }: AppendCommand, appended: AppendedOutcome): void {
+    if (!this.hasIds) return;
+    const { endedIds } = this.#data;
+    const deletions: Deletion[] = [];
+    forEachAppended(deletedKeys, appended.firstOffset, appended.duplicates, ({ hash }, offset) =>
+      deletions.push({ hash, offset }),
+    );
+    if (transaction !== undefined) endedIds.stage(transaction.key, deletions);
+    else for (const deletion of deletions) endedIds.add(deletion);
   }
 
   #refuseDelays({ annotations }: AppendCommand, duplicates: DuplicateRecord[] | undefined) {
@@ -643,10 +678,10 @@ export class PartitionState {
     return count > WAITING_RECORDS_MAX ? TOO_MANY_DELAYED : undefined;
   }
 
-  #duplicatesIn(command: AppendCommand, firstOffset: number): DuplicateRecord[] | undefined {
+  #duplicatesIn(command: AppendCommand, firstOffset: number, lives: KeyLives | undefined) {
     if (command.annotations === undefined) return undefined;
     const { ids, settings } = this.#data;
-    const duplicates = ids.duplicatesIn(command, firstOffset, idWindowMsOf(settings));
+    const duplicates = ids.duplicatesIn(command, firstOffset, idWindowMsOf(settings), lives);
     return duplicates.length === 0 ? undefined : duplicates;
   }
 
@@ -655,7 +690,8 @@ export class PartitionState {
     const outcome = { kind: "appended", ...answer, duplicate: true } as const;
     const duplicateCount = command.recordCount - answer.recordCount;
     if (command.annotations === undefined || duplicateCount <= 0) return outcome;
-    const duplicates = this.#duplicatesIn(command, answer.firstOffset);
+    const lives = KeyLives.of(this.#data.endedIds, command, answer.firstOffset);
+    const duplicates = this.#duplicatesIn(command, answer.firstOffset, lives);
     if (duplicates?.length === duplicateCount) return { ...outcome, duplicates };
     return refuse("SEQUENCE_TOO_OLD", { producerId: clientIdOf(id), sequence });
   }
@@ -849,6 +885,7 @@ export class PartitionState {
       state.discountHidden(transactions.aborted.countBetween(state.position, beforeOffset));
     }
     groups.trim(beforeOffset, totals, keptFrom);
+    this.#data.canceled.trim(beforeOffset);
     const count = delays.isUnused ? 0 : delays.trim(beforeOffset);
     for (const { state } of groups.all()) state.loseDelayed(count);
     return count;

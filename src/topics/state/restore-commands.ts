@@ -169,7 +169,10 @@ function merged(end: RestoreEnd): PartitionData {
     compaction,
     restore: { ...point, isDone: true, epochFloor, partialState: undefined },
     ids: archived.ids,
+    endedIds: archived.endedIds.restored(Math.min(archived.nextOffset, nextOffset)),
     delays,
+    // A newer state may have later cancellations.
+    canceled: isNewer ? own.canceled : archived.canceled,
     kafkaProducers: archived.kafkaProducers.restored(nextOffset),
     kafkaOffsets: archived.kafkaOffsets.restored(nextOffset, clockUs),
     schedules: archived.schedules.restored(nextOffset),

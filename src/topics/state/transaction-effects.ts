@@ -90,6 +90,7 @@ export function endEffects(
   data: PartitionData,
   { key, isCommitted }: TransactionCommand<"end">,
 ): void {
+  data.endedIds.endTransaction(key, isCommitted);
   const effects = data.staged.take(key);
   if (effects === undefined || !isCommitted) return;
   const { delays, held, ids } = effects;

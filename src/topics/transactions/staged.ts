@@ -8,7 +8,7 @@ import {
   struct,
   TEXT,
 } from "../../base/codec.ts";
-import { type BatchAnnotations, ID_HASH_BYTES } from "../records/annotations.ts";
+import { type BatchAnnotations, ID_HASH_BYTES, nameOfHash } from "../records/annotations.ts";
 import { TRANSACTION_KEY, type TransactionKey } from "./commands.ts";
 import { textOf } from "./table.ts";
 
@@ -69,7 +69,7 @@ export class StagedEffects {
   }
 
   hasAnyId(ids: BatchAnnotations["ids"]): boolean {
-    return this.#ids.size > 0 && ids.some(({ hash }) => this.#ids.has(nameOfId(hash)));
+    return this.#ids.size > 0 && ids.some(({ hash }) => this.#ids.has(nameOfHash(hash)));
   }
 
   isHeld(offset: number, deliveryId: number): boolean {
@@ -105,7 +105,7 @@ export class StagedEffects {
 
   #index({ delays, held, ids }: Effects, change: 1 | -1): void {
     this.#delayCount += change * delays.length;
-    for (const { hash } of ids) this.#ids[change > 0 ? "add" : "delete"](nameOfId(hash));
+    for (const { hash } of ids) this.#ids[change > 0 ? "add" : "delete"](nameOfHash(hash));
     for (const { deliveryId, offsets } of held?.deliveries ?? []) {
       for (const offset of offsets) {
         const name = nameOfRecord(offset, deliveryId);
@@ -115,10 +115,6 @@ export class StagedEffects {
       }
     }
   }
-}
-
-function nameOfId(hash: Uint8Array): string {
-  return String.fromCharCode(...hash);
 }
 
 /** No two consumer groups of a partition have the same delivery ID. */

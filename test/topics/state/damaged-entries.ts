@@ -1,7 +1,12 @@
 import { EMPTY_BYTES, spansOf } from "../../../src/base/bytes.ts";
 import type { CatalogueCommand } from "../../../src/metadata/catalogue-commands.ts";
 import { encodeBlock } from "../../../src/storage/record-block.ts";
-import { copyOf, keptCopyOf, newTimeOf } from "../../../src/topics/delays/copies.ts";
+import {
+  cancellationOf,
+  copyOf,
+  keptCopyOf,
+  newTimeOf,
+} from "../../../src/topics/delays/copies.ts";
 import type { ProposedCommand } from "../../../src/topics/state/commands.ts";
 import { PartitionState } from "../../../src/topics/state/partition-state.ts";
 import { placesOf, serverOf } from "../../metadata/catalogue-arbitrary.ts";
@@ -38,6 +43,8 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
       ids: [{ index: 1, hash: new Uint8Array(16) }],
       dueTimes: [],
     },
+    deletedKeys: [{ index: 0, hash: new Uint8Array(16) }],
+    deletionLookup: { endOffset: 1, endedOffsets: [0] },
     producer: { id: "p", epoch: 2, sequence: 0 },
   },
   open: { kind: "open", producerId: "p" },
@@ -126,6 +133,12 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
     kind: "change-delayed",
     seenOffset: 9,
     copies: [newTimeOf(1, 5)],
+    effects: { forgetsIdAt: 1, requestHash: 7 },
+  },
+  "cancel-delayed": {
+    kind: "cancel-delayed",
+    seenOffset: 9,
+    copies: [cancellationOf(1)],
     effects: { forgetsIdAt: 1, requestHash: 7 },
   },
   release: { kind: "release", seenOffset: 2, lost: [1], copies: [copyOf(Uint8Array.of(18, 0), 0)] },

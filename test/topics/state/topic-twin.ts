@@ -45,6 +45,7 @@ export class TopicTwin {
       case "group":
       case "transaction":
       case "change-delayed":
+      case "cancel-delayed":
       case "release":
       case "keep-jobs":
       case "trim-keeping":

@@ -396,7 +396,7 @@ def _copy_of(
     )
     source = record._message.record
     copy._fields = {**(copy._fields or {}), "deletion": source.deletion}
-    if source.deletion and not source.erases:
+    if source.deletion:
         # Otherwise the copy would count as a new deletion, and erase its key.
         copy._fields["erases"] = False
     own = (h for h in source.headers if not h.name.startswith(_RESERVED_PREFIX))

@@ -82,7 +82,8 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
 
   release: [5, (turn) => appendDelayed(turn, 1_000)],
   "erase-copies": [2, (turn) => appendDelayed(turn, 10)],
-  "change-delayed": [2, changeDelayed],
+  "change-delayed": [1, changeDelayed],
+  "cancel-delayed": [1, changeDelayed],
   "register-schedule": [1, registerSchedule],
   "delete-schedule": [1, (turn) => turn.propose({ kind: "delete-schedule", name: turn.name("s") })],
   "kafka-offset": [
