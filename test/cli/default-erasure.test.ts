@@ -7,7 +7,7 @@ import { alter, createTopic } from "../kafka/support/admin.ts";
 import { batchOf, produce } from "../kafka/support/batches.ts";
 import { startKafka } from "../kafka/support/server.ts";
 
-// Goal: with default settings, deleted data is returned by no read of its key, and no copy of a topic loses more than that.
+// Goal: with default settings, deleted data is returned by no read of its key, and a copy of a topic loses nothing.
 
 test("deletions in a new topic", async (t) => {
   const {
@@ -96,15 +96,11 @@ test("deletions in a new topic", async (t) => {
     },
   };
   for (const [way, copy] of Object.entries(COPIES)) {
-    await t.test(`erase no more in a copy than in its source (${way})`, async () => {
+    await t.test(`erase nothing in a copy (${way})`, async () => {
       for (const source of ["kafka", "older", "deleted"]) {
         await run(`topic create ${source}-${way}`);
         await copy(source, `${source}-${way}`);
-        assert.equal(
-          await rowsOf(`${source}-${way}`),
-          source === "deleted" ? "deleted," : "created,deleted,",
-          source,
-        );
+        assert.equal(await rowsOf(`${source}-${way}`), "created,deleted,", source);
       }
     });
   }

@@ -55,7 +55,7 @@ test("readers see delayed records at once, and a group only those that are due",
   assert.match((await run("group list default")).stdout, /DELAYED\ng +0 .* 7\n$/);
 });
 
-test("an import says that it leaves out cancellations, and due records whose originals were trimmed", async () => {
+test("an import says that it leaves out canceled records, and due records whose originals were trimmed", async () => {
   const source = await LocalServer.start(join(dir, "source"));
   await run("group create default g", source);
   for (const value of ["trimmed", "kept"]) {
@@ -70,8 +70,8 @@ test("an import says that it leaves out cancellations, and due records whose ori
   const [id = ""] = readdirSync(topics).sort().reverse();
   await run("topic create imported");
   const { stderr } = await run(`log import ${join(topics, id)} imported`);
-  assert.match(stderr, /Imported 2 records.*Warning: skipped 1 delayed record /s);
-  assert.match(stderr, /consumer groups will receive 1 canceled record.*source offsets: 4\)/);
+  assert.match(stderr, /Imported 1 record.*Warning: skipped 1 job /s);
+  assert.match(stderr, /Left out 1 record of deleted keys and canceled jobs/);
 });
 
 test("an invalid or excessive delay is refused with its cause", async () => {

@@ -66,7 +66,9 @@ export function findDifference(
   const missing = between(firstOffset, endOffset).filter(
     (entry) => !offsets.has(entry.offset) && !((key ?? prefix) !== "" && topic.mayBeHidden(entry)),
   );
-  const lost = missing.find((entry) => !topic.mayBeRemoved(entry, compactedTo));
+  const lost = missing.find(
+    (entry) => !topic.mayBeRemoved(entry, compactedTo) && (isStored || !topic.mayBeCanceled(entry)),
+  );
   if (lost !== undefined) return `${describe(lost)} is missing`;
 
   const latest = latestByKey([...between(heldFrom, firstOffset), ...read]);

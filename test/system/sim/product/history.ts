@@ -320,6 +320,12 @@ export class TopicHistory {
     return this.hasErasedKeys && this.#isDeletedBelow(entry, logEndOffset, unmarkedTo);
   }
 
+  /** Whether readers may miss the record because it is delayed, and was canceled or its key deleted. */
+  mayBeCanceled(entry: Entry): boolean {
+    const cancels = (copy: Entry) => copy.isCancellation && copy.originalOffset === entry.offset;
+    return entry.isDelayed === true && (this.copies.all.some(cancels) || this.mayBeHidden(entry));
+  }
+
   /** Whether an erasure may have removed the record when the topic ended at `endOffset`. */
   mayBeErased(entry: Entry, endOffset = this.erasedToMax): boolean {
     return this.#isDeletedBelow(entry, Math.min(endOffset, this.erasedToMax), this.unmarkedToMax);

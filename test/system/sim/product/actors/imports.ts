@@ -128,6 +128,14 @@ function findImportDifference(
     }
   }
   const kept = matched.filter(({ offset }) => offset >= firstOffset);
+  const offsets = new Set(kept.map(({ offset }) => offset));
+  // An import leaves out the canceled jobs, and the histories of deleted keys even before their erasure.
+  const isDropped = (one: Entry) => source.mayBeCanceled(one) || source.mayBeHidden(one);
+  kept.push(
+    ...source
+      .between(firstOffset, endOffset)
+      .filter((one) => !offsets.has(one.offset) && isDropped(one)),
+  );
   kept.sort((left, right) => left.offset - right.offset);
   return findDifference(source, kept, { firstOffset, endOffset, isStored: true });
 }

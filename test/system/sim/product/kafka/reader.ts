@@ -243,7 +243,7 @@ function findDifference(
   for (const expected of topic.readBetween(firstOffset, endOffset)) {
     const entry = read[at];
     if (entry !== undefined && describe(entry) === describe(expected)) at += 1;
-    else if (!topic.mayBeRemoved(expected, topic.now.nextOffset))
+    else if (!topic.mayBeRemoved(expected, topic.now.nextOffset) && !topic.mayBeCanceled(expected))
       return `skips ${describe(expected)}`;
   }
   const extra = read[at];
