@@ -40,8 +40,9 @@ export async function withLockoutWarning(
   // Any other caller has just lost the permission to grant.
   const isAdministrator = kind === CallerKind.ADMINISTRATOR;
   const command = printCommand("access grant", ["anonymous"], {
-    may: "produce,consume,manage",
+    may: "read,work,produce,delete,manage",
     topic: "*",
+    group: "*",
     ...serverFlagsOf(input),
     ...(!isAdministrator && { "token-file": undefined }),
   });

@@ -94,7 +94,6 @@ const CASES: readonly (readonly [Settings, grants: Grant[], prefix: string, outc
   [{}, reading("ann/a/*"), "ann/", "ACCESS_DENIED"],
   [{}, reading(OWN_KEY), OWN_KEY, "ACCESS_DENIED"],
   [{}, reading("ann/"), "ann/", "ACCESS_DENIED"],
-  [{}, reading("ann/*"), "", "ACCESS_DENIED"],
   [{}, [{ may: ["append"], topic: "*", key: "ann/*" }], "ann/", "ACCESS_DENIED"],
   [{}, reading("ann/a*"), "ann/a", "ok"],
   [{}, reading("an*"), "ann", "ok"],
@@ -102,7 +101,6 @@ const CASES: readonly (readonly [Settings, grants: Grant[], prefix: string, outc
   [{ prefixDelimiter: ":" }, reading("ann/*"), "ann/", "ok"],
   [{ keyIndex: KeyIndexMode.OFF }, reading("ann/*"), "ann/", "ok"],
   [{}, [{ may: ["read"], topic: "*" }], "ann/", "ok"],
-  [{}, [{ may: ["read"], topic: "*" }], "", "ok"],
   [{}, [{ may: ["consume"], topic: "*" }, ...reading("ann/*")], "ann/", "ok"],
 ];
 

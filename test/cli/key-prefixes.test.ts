@@ -167,7 +167,7 @@ test("narrow permissions are enough to delete, read and list", async () => {
   const tokenOf = async (flags: string) => ({
     PROGLOG_TOKEN: (await run(`token create ${flags} --topic *`)).stdout.trim(),
   });
-  const writer = await tokenOf("writer --may produce");
+  const writer = await tokenOf("writer --may delete");
   const ann = await tokenOf("ann --may read --key ann/*");
   for (const topic of Object.keys(TOPICS)) {
     const { stderr } = await run(`produce ${topic} -k bob/a --delete`, "", writer);

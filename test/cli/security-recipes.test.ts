@@ -131,5 +131,5 @@ test("a browser with a JWT", async (t) => {
   const token = await shell.run(t, backend);
   const whoami = { language: "sh", code: "proglog whoami\n" };
   const self = await shell.run(t, whoami, `export PROGLOG_TOKEN=${token.trim()}\n`);
-  assert.match(self, /^name +user-17\nknown +by a JWT\nmay +consume on default\nuntil /);
+  assert.match(self, /^name +user-17\nknown +by a JWT\nmay +read on default\nuntil /);
 });

@@ -397,7 +397,8 @@ function readGroups(input: CommandInput, actions: readonly Action[]): readonly s
     );
   }
   const other = actions.find((action) => !WORKER_ACTIONS.includes(action));
-  if (other === undefined && actions.includes(Action.WORK)) return groups;
+  const limitsNothing = other === undefined || groups.includes("*");
+  if (limitsNothing && actions.includes(Action.WORK)) return groups;
   throw new UsageError(
     `Cannot limit ${nameOf(other ?? actions[0])} to --group: only work can be limited to consumer groups`,
   );

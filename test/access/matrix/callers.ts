@@ -67,7 +67,14 @@ function onEverything(action: NarrowAction): Omit<Grant, "topic"> {
  * `guarded-N`, and the group `workers`.
  */
 export const NARROW_HOLDERS: ReadonlyMap<string, readonly Grant[]> = new Map([
-  ["narrow", onTopics(["*"], ...NARROW_ACTIONS.map(onEverything))],
+  // It does not inherit `consume` on this topic from `anonymous`, as it does the other actions.
+  [
+    "narrow",
+    [
+      ...onTopics(["*"], ...NARROW_ACTIONS.map(onEverything)),
+      { may: ["consume"], topic: "public" },
+    ],
+  ],
   ...NARROW_ACTIONS.flatMap((action): [string, readonly Grant[]][] => {
     const parts = (keys: readonly string[], groups: readonly string[]) =>
       (action === "work" ? groups.map((group) => ({ group })) : keys.map((key) => ({ key }))).map(

@@ -67,7 +67,7 @@ export class Matrix {
       for (const one of [address, externalAddress])
         await proveServer(matrix.#sender.session(one, SERVER), CLUSTER_SECRET);
     }
-    // Every caller now has each action on some topic, so only the check of the request's own topic can refuse it.
+    // Every caller now has each action but `consume` on some topic, so only the check of the request's own topic can refuse it.
     await matrix.cluster.grant("anonymous", [{ may: TOPIC_ACTIONS, topic: "public" }]);
     return matrix;
   }
