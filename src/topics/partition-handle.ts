@@ -30,8 +30,8 @@ import type { GroupBugListener, OtherPartitions } from "./delivery/led-groups.ts
 import { LossCount } from "./delivery/loss-count.ts";
 import { type DelayHost, Releaser } from "./delivery/releaser.ts";
 import { GroupsHandle } from "./groups-handle.ts";
+import { Keeper, type KeepingTrim } from "./jobs/keeper.ts";
 import { JobsHandle } from "./jobs-handle.ts";
-import { Keeper, type KeepingTrim } from "./kept/keeper.ts";
 import { mayHaveDeletedJobs, withoutDeletedJobs } from "./keys/deleted-jobs.ts";
 import { IdLookups } from "./keys/id-lookups.ts";
 import { type OffsetRange, UNKNOWN } from "./keys/key-query.ts";

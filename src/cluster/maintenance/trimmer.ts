@@ -4,7 +4,7 @@ import { longestRetention, type RetentionLimits } from "../../metadata/retention
 import { trimByAge, trimBySize } from "../../topics/cleanup/retention.ts";
 import { neededFrom, runnableFrom } from "../../topics/groups/dead-letters/retention.ts";
 import type { GroupState } from "../../topics/groups/state.ts";
-import type { Obstacle } from "../../topics/kept/keeper.ts";
+import type { Obstacle } from "../../topics/jobs/keeper.ts";
 import type { TrimCause } from "../../topics/partition-handle.ts";
 import {
   differsMuch,

@@ -11,9 +11,9 @@
  * | 5 | `jobs/keeper.ts` | When retention reaches the copy of a job that is still unfinished, all of this is repeated. |
  */
 import type { ByteReader, ByteWriter } from "../../base/bytes.ts";
-import { type Decoded, INTEGER, listOf, optional, struct } from "../../base/codec.ts";
+import { type Decoded, FLAG, INTEGER, listOf, optional, struct } from "../../base/codec.ts";
 import { firstNotBefore } from "../../base/search.ts";
-import { type FoundKept, findKept } from "./copies.ts";
+import { type FoundKept, findKept, isCopy } from "./copies.ts";
 
 /** With this many runs, further dead letters hold retention. */
 export const RUNS_MAX = 50_000;
@@ -27,6 +27,8 @@ const RUN = struct({
   copyOffset: INTEGER,
   count: INTEGER,
   bytes: INTEGER,
+  /** Some job is the copy of a delayed record, so only its record tells its ID. */
+  hasDelayed: FLAG,
 });
 
 export type KeptRun = Decoded<typeof RUN>;
@@ -84,7 +86,7 @@ export class KeptJobs {
   note(bytes: Uint8Array, start: number, end: number, offset: number): void {
     if (!findKept(bytes, start, end, found)) return;
     this.isUsed = true;
-    const { jobOffset, distance } = found;
+    const { jobOffset, distance, start: jobStart } = found;
     // A restore can bring any records.
     if (jobOffset >= offset || this.#runs.length > 4 * RUNS_MAX) return;
     const last = distance > 0 ? this.runFrom(jobOffset - distance) : undefined;
@@ -97,6 +99,7 @@ export class KeptJobs {
       copyOffset: run.copyOffset,
       count: run.count + 1,
       bytes: run.bytes + end - start,
+      hasDelayed: (isNext && last.hasDelayed) || isCopy(bytes, jobStart, end),
     });
   }
 

@@ -119,9 +119,12 @@ export async function appendedOffsetOf(
   replica: PartitionMachine,
   offset: number,
 ): Promise<number | undefined> {
-  const { delays, startOffset } = replica.state;
+  const { delays, kept, startOffset } = replica.state;
   const isKept = offset < startOffset;
-  if (!isKept && delays.copies.nextFrom(offset) !== offset) return offset;
+  const mayBeCopy = isKept
+    ? kept.runFrom(offset)?.hasDelayed
+    : delays.copies.nextFrom(offset) === offset;
+  if (!mayBeCopy) return offset;
   const record = await readRecord(replica.jobReader, offset);
   const copy: FoundCopy = { originalOffset: 0, start: 0 };
   if (record && findCopy(record.bytes, 0, record.bytes.length, copy)) return copy.originalOffset;

@@ -236,7 +236,7 @@ const SINGLE_COMMANDS = {
   "index-keys": [32, struct({})],
   /** As `trim`, with the leader's count of the records that consumer groups lose (`delivery/loss-count.ts`). */
   "trim-counted": [33, struct({ beforeOffset: INTEGER, losses: LOSSES })],
-  /** Appends kept copies (`kept/table.ts`). It is ignored if an erasure has passed `seenOffset`. */
+  /** Appends kept copies (`delays/kept-jobs.ts`). It is ignored if an erasure has passed `seenOffset`. */
   "keep-jobs": [55, struct({ seenOffset: INTEGER, copies: listOf(BYTES) })],
   /** As `trim-counted`, but each of `holders` keeps its jobs from `keptFrom` on. It is ignored if one has moved back. */
   "trim-keeping": [

@@ -13,7 +13,7 @@ import type { StoredRecord } from "../records/reads.ts";
 import type { CommandOf, ProposedCommand } from "../state/commands.ts";
 import { erasesKeys } from "../state/erasure-point.ts";
 import type { CommandOutcome } from "../state/partition-state.ts";
-import { type Corrupt, findUnfinished, type Needing } from "./unfinished.ts";
+import { type Corrupt, findUnfinished, type Needing } from "./unfinished-records.ts";
 
 /** A run ends after this many copies or bytes, because a read of one job reads its whole run. */
 const RUN_COPIES_MAX = 128;
