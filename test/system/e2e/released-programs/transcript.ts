@@ -63,7 +63,7 @@ function masked(value: unknown, isVarying: (field: string) => boolean, isMasked 
 }
 
 function differences(actual: unknown, expected: unknown, path: string): string[] {
-  if (actual === expected || isNewDefault(actual, expected, path)) return [];
+  if (actual === expected || isDeclared(actual, expected, path)) return [];
   if (!isObject(actual) || !isObject(expected) || lengthOf(actual) !== lengthOf(expected))
     return [`${path} is ${show(actual)}, but was ${show(expected)}`];
   return Object.keys(expected).flatMap((field) =>
@@ -71,10 +71,12 @@ function differences(actual: unknown, expected: unknown, path: string): string[]
   );
 }
 
-/** The upgrade notes declare that a deletion erases in new topics. The API omits that value, which is nil in Go. */
-function isNewDefault(actual: unknown, expected: unknown, path: string): boolean {
-  const isAuto = (actual ?? "auto") === "auto";
-  return isAuto && expected === false && path.endsWith(".eraseDeletedKeys");
+/** The changelog declares that a refusal names the least action that is missing. */
+function isDeclared(actual: unknown, expected: unknown, path: string): boolean {
+  const change = `${expected} to ${actual}`;
+  return (
+    path.endsWith(".metadata.action") && ["consume to read", "produce to append"].includes(change)
+  );
 }
 
 function isObject(value: unknown): value is Record<string, unknown> {

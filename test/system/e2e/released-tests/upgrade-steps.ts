@@ -22,6 +22,12 @@ export const UPGRADE_STEPS: readonly UpgradeStep[] = [
     to: 'actions: ["produce", "delete"]',
     upgradeNote: "Erasing needs the action `delete`.",
   },
+  {
+    file: "test/system/clients/scenarios/cases/failing-jobs.ts",
+    from: /deadLetterHold: 50_000,| --dead-letter-hold 40s/g,
+    to: "",
+    upgradeNote: "Dead letters no longer expire with a queue's retention.",
+  },
 ];
 
 /** @param dir has files of the previous release */
