@@ -5,17 +5,16 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { SILENT_LOGGER } from "../../src/base/environment.ts";
-import { GIB, MIB } from "../../src/base/units.ts";
+import { GIB, KIB } from "../../src/base/units.ts";
 import { QuotaFileSystem } from "../../src/platform/quota-file-system.ts";
 import { eventually } from "../support/eventually.ts";
 import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 test("a full disk keeps all jobs, and names the group that holds it to those who may know it", async (t) => {
   let freeBytes = 50 * GIB;
-  t.mock.method(QuotaFileSystem.prototype, "space", async () => ({
-    freeBytes,
-    totalBytes: 100 * GIB,
-  }));
+  // The headroom is an eighth of this size.
+  const totalBytes = 640 * KIB;
+  t.mock.method(QuotaFileSystem.prototype, "space", async () => ({ freeBytes, totalBytes }));
   const warnings: string[] = [];
   const warn = (text: string, fields?: object) =>
     warnings.push(`${text} ${JSON.stringify(fields)}`);
@@ -51,7 +50,7 @@ test("a full disk keeps all jobs, and names the group that holds it to those who
     return await response.text();
   };
 
-  freeBytes = 48 * MIB;
+  freeBytes = 70 * KIB;
   const holder = /"abandoned" keeps \S+ of topic "clicks"/;
   await eventually("the status names the group", async () =>
     holder.test(`${(await attempt("cluster status")).stdout}`),
@@ -65,6 +64,10 @@ test("a full disk keeps all jobs, and names the group that holds it to those who
 
   await run("group delete clicks abandoned --yes");
   await eventually("retention follows", async () => (await run("consume clicks")) === "");
+  await eventually("the small hold of the other queue is not blamed", async () => {
+    const { stdout } = await attempt("cluster status");
+    return /is full: free up space/.test(`${stdout}`);
+  });
   await run("job retry mail mailer 0-2");
   assert.equal(await run("consume mail --group mailer --follow --count 3"), "1\n2\n3");
 });

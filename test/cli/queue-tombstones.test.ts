@@ -36,7 +36,9 @@ test("a deleted key reaches no worker of a new queue, and every other group", as
   await t.test("in the commands and the library", async () => {
     const counts: Record<string, number> = {};
     for (const name of ["library", "library-index", "command", "command-index", "model"])
-      counts[name] = (await run(`consume users --group ${name} --format json`)).trim().split("\n").length;
+      counts[name] = (await run(`consume users --group ${name} --format json`))
+        .trim()
+        .split("\n").length;
     const all = offset + 1;
     assert.ok(all > 1);
     const others = { "library-index": all, "command-index": all, model: all };

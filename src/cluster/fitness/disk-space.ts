@@ -80,6 +80,10 @@ export class DiskSpace implements NodeSpace {
     return (this.#peerLimits.get(nodeId) ?? UNLIMITED) - this.#writtenBytes;
   }
 
+  get headroomBytes(): number {
+    return this.#measured.headroomBytes;
+  }
+
   /** Appends are refused a little before the room is used up. */
   get isNearlyFull(): boolean {
     return this.roomBytes <= this.#measured.headroomBytes;

@@ -44,7 +44,7 @@ export class SpaceHolder {
   }
 
   async #findLargest(): Promise<RetentionHold | undefined> {
-    const { errors, replicaIndex } = this.#node;
+    const { errors, replicaIndex, space } = this.#node;
     const sums = new Map<string, RetentionHold>();
     for (const replica of [...replicaIndex.using("groups")]) {
       const holds = await this.#holdsIn(replica).catch(errors.tolerate(replica.entry.id));
@@ -53,7 +53,9 @@ export class SpaceHolder {
         sums.set(key, { ...hold, bytes: hold.bytes + (sums.get(key)?.bytes ?? 0) });
       }
     }
-    return [...sums.values()].sort((left, right) => right.bytes - left.bytes)[0];
+    // A smaller hold has not filled the disk, and its jobs must not be dropped for it.
+    const large = [...sums.values()].filter(({ bytes }) => bytes >= space.headroomBytes);
+    return large.sort((left, right) => right.bytes - left.bytes)[0];
   }
 
   /** The leader's trims follow more exact rules (ADR 76). This is an estimate from the replica's own files. */
