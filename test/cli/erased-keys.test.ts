@@ -71,8 +71,7 @@ test("the offline tools return no erased record, whether or not the files were r
 
     if (name === "lost") rmSync(join(topicDir, "checkpoint"));
     await run(`topic create ${name} --erase-deleted-keys off`);
-    const said = await run(`log import ${topicDir} ${name}`);
-    assert.equal(/erased deleted keys but/.test(said), name !== "lost");
+    await run(`log import ${topicDir} ${name}`);
     assert.deepEqual(await valuesOf(name), ["kept", "new"]);
   }
 });

@@ -155,7 +155,10 @@ test("the streams of a trimmed topic keep their data, end, sequence and producer
   await run(server, "topic", "create", "empty");
   const { code, stderr } = await server.run(["log", "import", directoryOf("trimmed"), "empty"]);
   assert.equal(code, 0, stderr);
-  assert.match(stderr, /Added 1 record to delete expired streams\n.*consumer groups are not/);
+  assert.match(
+    stderr,
+    /Added 1 record to delete expired streams\n.*Left out 6 records.*\n.*consumer groups are not/,
+  );
   assert.deepEqual(expected.get("trimmed"), WHOLE);
   assert.deepEqual(await readAll(server, "empty"), WHOLE);
   const statuses = [

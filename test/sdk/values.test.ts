@@ -217,7 +217,7 @@ const ORIGINALS = [
   create(RecordSchema, {
     key: KEY,
     deletion: true,
-    erases: true,
+    erases: false,
     clientTimeUnixUs: 2n ** 60n + 1n,
   }),
   create(RecordSchema, { key: KEY, deletion: true, erases: false, value: KEY }),
