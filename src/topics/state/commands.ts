@@ -230,7 +230,7 @@ const SINGLE_COMMANDS = {
   "restore-sparse": [30, struct({ source: TEXT, block: REST })],
   /** As `release`, for a cancellation or a new time. The effects apply unless copies are ignored. */
   "change-delayed": [31, DELAYED_CHANGE],
-  /** As `change-delayed`, and readers no longer get the originals that it cancels (`delays/canceled.ts`). */
+  /** As `change-delayed`, and readers no longer get the originals that it cancels (`canceled-originals.ts`). */
   "cancel-delayed": [51, DELAYED_CHANGE],
   /** Notes that the topic is read by key, so that every replica keeps its key index. */
   "index-keys": [32, struct({})],

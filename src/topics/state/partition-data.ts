@@ -18,7 +18,6 @@ import {
 } from "../../base/codec.ts";
 import { PartsWriter, writeParts } from "../../base/parts-writer.ts";
 import { needsKeyIndex, TOPIC_SETTING_TABLE, type TopicSettings } from "../definitions/settings.ts";
-import { CanceledOriginals } from "../delays/canceled.ts";
 import { ERASURE, type Erasure, NO_ERASURE } from "../delays/erasure.ts";
 import { KeptJobs } from "../delays/kept-jobs.ts";
 import { DelayTable } from "../delays/table.ts";
@@ -36,6 +35,7 @@ import { DecisionTable } from "../transactions/decisions.ts";
 import { StagedEffects } from "../transactions/staged.ts";
 import { TransactionTable } from "../transactions/table.ts";
 import { TransactionalIdTable } from "../transactions/transactional-ids.ts";
+import { CanceledOriginals } from "./canceled-originals.ts";
 import { KEY_ERASURE, type KeyErasure, NO_KEY_ERASURE } from "./erasure-point.ts";
 import { RECORD_SIZES, type RecordSizes } from "./record-sizes.ts";
 import { RESTORE_POINT, type RestorePoint } from "./restore-point.ts";

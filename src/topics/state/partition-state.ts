@@ -8,7 +8,6 @@ import {
   TOPIC_SETTING_TABLE,
   type TopicSettings,
 } from "../definitions/settings.ts";
-import type { CanceledOriginals } from "../delays/canceled.ts";
 import { type Erasure, erasureAfter } from "../delays/erasure.ts";
 import type { KeptJobs } from "../delays/kept-jobs.ts";
 import { type DelayTable, TOO_MANY_DELAYED, WAITING_RECORDS_MAX } from "../delays/table.ts";
@@ -33,6 +32,7 @@ import type { StagedEffects } from "../transactions/staged.ts";
 import type { TransactionTable } from "../transactions/table.ts";
 import type { TransactionalIdTable } from "../transactions/transactional-ids.ts";
 import type { AppendCommand, UnchangedHashes } from "./batches.ts";
+import type { CanceledOriginals } from "./canceled-originals.ts";
 import type { CommandOf, PartitionCommand } from "./commands.ts";
 import { type KeyErasure, keyErasureAfter, withoutPromise, withPromise } from "./erasure-point.ts";
 import {

@@ -1,8 +1,8 @@
 import { type ByteReader, type ByteWriter, MalformedBytesError } from "../../base/bytes.ts";
+import { type FoundCopy, findCopy } from "../delays/copies.ts";
 import type { RecordRun } from "../records/reads.ts";
 import { HIDDEN, select } from "../records/runs.ts";
 import { ExactRanges } from "../transactions/ranges.ts";
-import { type FoundCopy, findCopy } from "./copies.ts";
 
 /** The state depends on these numbers, so they never change. */
 const RANGES_MAX = 250_000;
