@@ -123,7 +123,8 @@ test("ListKeys refuses a position that no response gives", async () => {
 });
 
 test("a handler that overlooks a tombstone is not called again, unlike one that fails to process it", async () => {
-  const topic = await log.createQueue("tombstones", "g", { schema: z.object({ id: z.int() }) });
+  const options = { schema: z.object({ id: z.int() }), skipTombstones: false };
+  const topic = await log.createQueue("tombstones", "g", options);
   await topic.appendAll(["careless", "careful"].map((key) => ({ key, isDeletion: true })));
   const stop = new AbortController();
   const running = topic.group("g").run(

@@ -252,7 +252,8 @@ def test_a_handler_that_overlooks_a_tombstone_is_not_called_again(log: Log, topi
         stop.set()
         raise ConnectionError("the index is down")
 
-    stop, orders = threading.Event(), log.create_queue(topic.name, "g", value_type=dict)
+    stop = threading.Event()
+    orders = log.create_queue(topic.name, "g", value_type=dict, skip_tombstones=False)
     orders.append_all(map(NewRecord.tombstone, ["careless", "careful"]))
     orders.group("g").run(handle, stop=stop)
     (dead,) = orders.group("g").list_dead_letters()
