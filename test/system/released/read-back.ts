@@ -254,10 +254,15 @@ async function compareAccess({ access }: Clients, wanted?: ReleasedAccess): Prom
   );
 }
 
-/** In the form of {@link ReleasedAccess}. */
+/** In the form of {@link ReleasedAccess}, without the `delete` that an old grant of `produce` gains. */
 function textOf(grants: readonly Grant[]): string[] {
   const wordOf = (action: Action) => ActionSchema.value[action]?.localName.toLowerCase();
-  return grants.map(({ actions, topic }) => `${actions.map(wordOf).join(",")} ${topic}`);
+  const wordsOf = ({ actions }: Grant) =>
+    actions
+      .map(wordOf)
+      .join(",")
+      .replace(/^(produce.*),delete$/, "$1");
+  return grants.map((grant) => `${wordsOf(grant)} ${grant.topic}`);
 }
 
 async function compareTopic({ log, topics }: Clients, wanted: ReleasedTopic): Promise<void> {
