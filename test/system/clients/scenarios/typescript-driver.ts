@@ -331,7 +331,10 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
     case "readBatches": {
       const until = toPosition(request.until);
       const onCaughtUp = request.reportsCaughtUp && (() => emit({ isCaughtUp: true }));
-      const options = defined({ ...selection, from, until, follow: request.follow, onCaughtUp });
+      const options = {
+        ...selection,
+        ...defined({ from, until, follow: request.follow, onCaughtUp }),
+      };
       if (op === "readBatches")
         return await emitBatches(readBatches(topic, options), request, emit);
       return { count: await emitRecords(topic.read(options), request, emit) };

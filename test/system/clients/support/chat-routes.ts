@@ -67,7 +67,8 @@ export async function checkRpcs(baseUrl: string, user: ChatUser, other: ChatUser
       assert.ok(await read(answerKeyOf(user)), `${protocol} ${name} finds the user's own answer`);
       await assert.rejects(read(answerKeyOf(other)), isDenied, `${protocol} ${name}`);
       if (name === "GetLatest") continue;
-      await assert.rejects(read(""), isDenied, `${protocol} ${name} without a key`);
+      const code = name === "Consume by prefix" ? Code.InvalidArgument : Code.PermissionDenied;
+      await assert.rejects(read(""), { code }, `${protocol} ${name} without a key`);
     }
     for (const [name, write] of Object.entries(writes)) {
       await write(`${user.name}/notes`, "mine");
