@@ -176,7 +176,7 @@ test("cron expressions have the times of the shared vectors, from wherever the s
 });
 
 simulated(
-  "a queue's retention waits for unfinished jobs, and for a time for dead letters",
+  "a queue's retention waits for unfinished jobs, and never removes a dead letter",
   async (sim) => {
     const { log } = connectLogged(sim);
     const options = { retention: "3m", retryFor: 0, afterDeadLetter: "continue" } as const;
@@ -190,8 +190,12 @@ simulated(
     await queue.append("bad");
     assert.deepEqual(await keptAfter(400_000), ["bad"]);
     void queue.group("workers").run(() => assert.fail("refused"));
-    assert.deepEqual(await keptAfter(170_000), ["bad"]);
-    assert.deepEqual(await keptAfter(200_000), []);
+    assert.deepEqual(await keptAfter(600_000), []);
+    const letters = await createAdmin(log).listDeadLetters("jobs", "workers");
+    assert.deepEqual(
+      letters.map(({ record }) => record?.text()),
+      ["bad"],
+    );
   },
 );
 
