@@ -2,7 +2,7 @@ import type { ServerConnection } from "../../../../../src/cli/server-connection.
 import { ID_HASH_BYTES } from "../../../../../src/topics/records/annotations.ts";
 import { WRITER_HEADER } from "../../../../../src/topics/records/server-headers.ts";
 import type { ActorContext, Feature } from "../actor-context.ts";
-import type { Entry, TopicHistory } from "../history.ts";
+import { type Entry, isErasing, type TopicHistory } from "../history.ts";
 import type { Sent } from "../ledger.ts";
 import { pickTarget } from "../topics.ts";
 
@@ -64,6 +64,7 @@ export const WEBHOOKS: Feature = {
             (entry) =>
               isOfEvent(entry, delivery) &&
               !mayBeForgotten(history, entry) &&
+              !mayHaveEnded(history, entry, offset) &&
               !mayBeLost(history, entry, offset),
           );
         return first && `although the record at offset ${first.offset} has its ID ${delivery.id}`;
@@ -128,6 +129,13 @@ export const WEBHOOKS: Feature = {
     };
   },
 };
+
+/** An erasing tombstone ends the IDs of its key. */
+function mayHaveEnded(topic: TopicHistory, { key, offset }: Entry, endOffset: number): boolean {
+  const unmarkedTo = topic.hasErasedAll ? endOffset : topic.unmarkedToMax;
+  const later = topic.between(offset + 1, endOffset);
+  return later.some((one) => one.key === key && isErasing(one, unmarkedTo));
+}
 
 /** A restore to a time between two backups finds the IDs since the first one in the records that the archive has. */
 function mayBeForgotten(topic: TopicHistory, entry: Entry): boolean {
