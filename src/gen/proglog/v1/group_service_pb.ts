@@ -234,7 +234,7 @@ export const GroupPartitionSchema: GenMessage<GroupPartition> = /*@__PURE__*/
 /**
  * GroupSettings holds the settings of one consumer group. Unset fields use the default. A group
  * stores the defaults of `max_attempts`, `max_open_records`, `holds_retention` and `decode_grace`
- * when it is created, or when they are reset. Where a group from before 0.22.0 has not stored
+ * when it is created, or when they are reset. Where a group of an earlier release has not stored
  * them, they are 5, 1,000, false and 0.
  *
  * @generated from message proglog.v1.GroupSettings

@@ -141,7 +141,8 @@ export type RecordOptions = Message<"proglog.v1.RecordOptions"> & {
    * Deduplicates the record: up to 256 characters, or empty for none. If a record with the
    * same key and ID was appended within the topic's `deduplication_window`, this record is
    * not appended, whatever its value, and `duplicate_records` reports the offset of the
-   * first one. The ID is stored in the header `proglog-id`.
+   * first one. The ID is stored in the header `proglog-id`. A tombstone that erases the key
+   * ends the IDs of its earlier records, except those of tombstones.
    *
    * @generated from field: string id = 2;
    */

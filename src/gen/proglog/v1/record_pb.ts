@@ -96,9 +96,10 @@ export type Record = Message<"proglog.v1.Record"> & {
 
   /**
    * Whether a tombstone erases the earlier records of its key, in a topic that does not set
-   * `erase_deleted_keys`. If the field is absent, such a topic stores true, or false for a
-   * delayed tombstone and for the null value of a Kafka producer. A stored tombstone without
-   * the field erases nothing there, so set it to false when you copy one.
+   * `erase_deleted_keys`. Omit it to delete a key: such a topic then stores true, or false for a
+   * delayed tombstone and for the null value of a Kafka producer. A tombstone that is appended
+   * with the field, even with true, is a copy, and is stored with false. A stored tombstone
+   * without the field erases nothing there, so set it to false when you copy one.
    *
    * @generated from field: optional bool erases = 1700;
    */

@@ -1701,7 +1701,8 @@ export const TopicService: GenService<{
    * EraseDeletedKeys erases the histories of the keys that were deleted before the call, without
    * waiting for `compaction_max_lag`. It returns when no replica has these records in any file,
    * including the journal. For a partitioned topic, it covers all partitions. It waits until
-   * shortly before its deadline, or for a minute if it has none. It is safe to retry.
+   * shortly before its deadline, or for a minute if it has none. It is safe to retry. It needs
+   * the action `delete` on the whole topic, or `manage`.
    *
    * A key is erased only after the consumer groups that hold retention have finished its jobs.
    * The call waits for that too, unless `key` or `key_prefix` selects only other keys.

@@ -928,7 +928,7 @@ pub struct TopicStatus {
     pub key_erasure: ::core::option::Option<KeyErasureStatus>,
 }
 #[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct KeyErasureStatus {
     #[prost(uint64, tag = "1")]
     pub erased_offset: u64,
@@ -940,6 +940,16 @@ pub struct KeyErasureStatus {
     pub due_time_unix_us: ::core::option::Option<i64>,
     #[prost(string, repeated, tag = "5")]
     pub rewriting_servers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "6")]
+    pub unfinished_jobs: ::prost::alloc::vec::Vec<UnfinishedJob>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnfinishedJob {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub job_id: ::prost::alloc::string::String,
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1022,6 +1032,7 @@ pub struct GetTopicRequest {
     pub topic: ::prost::alloc::string::String,
     #[prost(enumeration = "ReadConsistency", tag = "2")]
     pub consistency: i32,
+    #[deprecated]
     #[prost(bool, tag = "3")]
     pub include_partitions: bool,
 }
@@ -1112,12 +1123,16 @@ pub struct TrimTopicRequest {
     pub before_offset: u64,
     #[prost(uint64, tag = "3")]
     pub topic_id: u64,
+    #[prost(uint64, optional, tag = "4")]
+    pub preview_before_offset: ::core::option::Option<u64>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TrimTopicResponse {
     #[prost(uint64, tag = "1")]
     pub first_offset: u64,
+    #[prost(uint64, optional, tag = "2")]
+    pub dropped_jobs: ::core::option::Option<u64>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1126,6 +1141,10 @@ pub struct EraseDeletedKeysRequest {
     pub topic: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
     pub topic_id: u64,
+    #[prost(bytes = "vec", tag = "3")]
+    pub key: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bytes = "vec", tag = "4")]
+    pub key_prefix: ::prost::alloc::vec::Vec<u8>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1264,6 +1283,7 @@ pub enum KeyErasureWait {
     DueTime = 3,
     Transaction = 4,
     Archive = 5,
+    Job = 6,
 }
 impl KeyErasureWait {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1278,6 +1298,7 @@ impl KeyErasureWait {
             Self::DueTime => "KEY_ERASURE_WAIT_DUE_TIME",
             Self::Transaction => "KEY_ERASURE_WAIT_TRANSACTION",
             Self::Archive => "KEY_ERASURE_WAIT_ARCHIVE",
+            Self::Job => "KEY_ERASURE_WAIT_JOB",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1289,6 +1310,7 @@ impl KeyErasureWait {
             "KEY_ERASURE_WAIT_DUE_TIME" => Some(Self::DueTime),
             "KEY_ERASURE_WAIT_TRANSACTION" => Some(Self::Transaction),
             "KEY_ERASURE_WAIT_ARCHIVE" => Some(Self::Archive),
+            "KEY_ERASURE_WAIT_JOB" => Some(Self::Job),
             _ => None,
         }
     }
@@ -1574,7 +1596,8 @@ pub mod topic_service_client {
                 .insert(GrpcMethod::new("proglog.v1.TopicService", "DeleteTopic"));
             self.inner.unary(req, path, codec).await
         }
-        /// TrimTopic permanently removes the records below an offset. It is safe to retry.
+        /// TrimTopic permanently removes the records below an offset, also those that consumer groups
+        /// have not finished. It is safe to retry.
         ///
         /// Errors:
         /// - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): the offset is above the topic's next offset.
@@ -1605,7 +1628,11 @@ pub mod topic_service_client {
         /// EraseDeletedKeys erases the histories of the keys that were deleted before the call, without
         /// waiting for `compaction_max_lag`. It returns when no replica has these records in any file,
         /// including the journal. For a partitioned topic, it covers all partitions. It waits until
-        /// shortly before its deadline, or for a minute if it has none. It is safe to retry.
+        /// shortly before its deadline, or for a minute if it has none. It is safe to retry. It needs
+        /// the action `delete` on the whole topic, or `manage`.
+        ///
+        /// A key is erased only after the consumer groups that hold retention have finished its jobs.
+        /// The call waits for that too, unless `key` or `key_prefix` selects only other keys.
         ///
         /// Errors:
         /// - FAILED_PRECONDITION (ERASURE_OFF): the topic keeps the histories of deleted keys.
