@@ -31,7 +31,8 @@ async function createQueue(world: PartitionedClients, settings: Settings, holdsR
         const [key = "", value] = one.split("=");
         return { key: Buffer.from(key), value: Buffer.from(value ?? ""), deletion: !value };
       });
-      const recordOptions = delaySeconds > 0n ? [{ delay: { seconds: delaySeconds } }] : [];
+      const due = { case: "delay", value: { seconds: delaySeconds } } as const;
+      const recordOptions = delaySeconds > 0n ? [{ due }] : [];
       await log.produce({ ...TOPIC, records, recordOptions });
     },
     /** Makes dead letters of the jobs with "bad" in their values. @returns the values of the others */
