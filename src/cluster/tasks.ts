@@ -105,7 +105,9 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
       task("forget missing Kafka topics", CONTROL, () => view.kafka.missingTopics.prune()),
       task("measure the disk", { everyMs: 10_000, firstMs: SOON_MS }, () => survey.measureDisk()),
       task("report a full or freed disk", CONTROL, () => survey.measureDiskIfOutdated()),
-      task("find what holds a full disk", every(500), () => survey.holder.update()),
+      task("find what holds a full disk", every(500), () =>
+        survey.holder.update(survey.disk?.isFull),
+      ),
       // An election takes less time.
       task("check for leaders", every(5_000), () => control.checkLeaders()),
       task("create the cluster", CONTROL, () => control.createCluster()),

@@ -23,9 +23,10 @@ export class SpaceHolder {
     this.#node = node;
   }
 
-  async update(): Promise<void> {
-    const { clock, logger, replicas, space } = this.#node;
-    const isFull = space.isFull || replicas.isDiskFull;
+  /** @param wasFull at the last measurement, which also asks the replicas */
+  async update(wasFull = false): Promise<void> {
+    const { clock, logger, space } = this.#node;
+    const isFull = space.isFull || wasFull;
     if (!isFull && !space.isAnyNearlyFull) {
       [this.largest, this.#logged] = [undefined, undefined];
       return;
