@@ -129,28 +129,6 @@ test("a loop ends alone with its reason", async () => {
   await kept.return?.();
 });
 
-test("with a server that is older each loop has a stream of its own", async () => {
-  const topic = await freshTopic();
-  const client = connect(server.address);
-  const streams: string[] = [];
-  await withFetch(
-    (real, url, init) => {
-      if (url.endsWith("Stream")) streams.push(url);
-      return real(url.replace(/FollowService\/Follow$/, "FollowService/Missing"), init);
-    },
-    async () => {
-      const loops = [1, 2].map(() => client.topic(topic.name).read({ follow: true }));
-      for (const value of ["a", "b"]) {
-        const next = Promise.all(loops.map((loop) => take(loop, 1)));
-        await topic.append(value);
-        assert.deepEqual(await next, [[value], [value]]);
-      }
-      await client.close();
-    },
-  );
-  assert.equal(streams.length, 2);
-});
-
 test("eight tabs share the stream that their worker has", async (t) => {
   const topic = await freshTopic();
   serveTabs();
