@@ -153,6 +153,7 @@ export class StubServer {
           status: { firstOffset: 0n, nextOffset: BigInt(self.records.length) },
         };
       },
+      trimTopic: () => ({ droppedJobs: 0n }),
       findOffset: ({ topic, start }) => {
         self.#check(topic);
         const count = self.records.length;

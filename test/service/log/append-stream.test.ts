@@ -284,7 +284,7 @@ test("a stream whose client reads no acknowledgements does not throttle other ca
   const clock = new SimClock();
   const turns = new FairTurns(clock);
   Object.assign(bench.call, { access: { caller: {} } });
-  Object.assign(bench.call.server, { guard: { turns } });
+  Object.assign(bench.call.server, { guard: { turns, allowDeletion() {} } });
   const other = {} as Caller;
   const input = source();
   const responses = bench.run(input.read);

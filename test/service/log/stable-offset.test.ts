@@ -227,13 +227,13 @@ test("requests behind an open transaction", async (t) => {
     const client = connect(`http://${address}`);
     t.after(() => client.close());
     const steps = [expire, () => commit(1)];
-    assert.equal(
+    assert.deepEqual(
       await whileWaiting(
         createAdmin(client).trimTopic(topic, "end"),
         async () => await steps.shift()?.(),
         2,
       ),
-      4,
+      { firstOffset: 4, droppedJobs: 4 },
     );
   });
 

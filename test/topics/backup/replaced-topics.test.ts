@@ -204,7 +204,7 @@ test("a restored topic knows which tombstones it lacks", async (t) => {
 
 test("a reader gets the tombstones that an archive has kept longer than its topic", async (t) => {
   const { node, clock } = await start(t);
-  const first = await create(node, COMPACTED);
+  const first = await create(node, { ...COMPACTED, eraseDeletedKeys: 0 });
   await first.produce({ records: WITH_TOMBSTONE });
   const store = await backUp(node);
   const untilUs = clock.wallUs();
