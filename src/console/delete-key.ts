@@ -15,7 +15,10 @@ export function deleteKey(topic: string, key: Uint8Array) {
   return deleteListedKeys(topic, {
     callsAtOnce: AT_ONCE,
     failureOf: (thrown) =>
-      ConnectError.from(thrown).findDetails(ErrorInfoSchema)[0] ?? { metadata: {} },
+      ConnectError.from(thrown).findDetails(ErrorInfoSchema)[0] ?? {
+        metadata: {},
+        mayBeDone: true,
+      },
     list: async ({ name, topicId }, pageToken) => {
       const page = deletablePageOf(
         await log.listKeys({ ...request, topic: name, topicId: BigInt(topicId), pageToken }),
