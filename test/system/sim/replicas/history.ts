@@ -1,7 +1,7 @@
 import { bytesEqual, type RecordSpans } from "../../../../src/base/bytes.ts";
 import { convertStored } from "../../../../src/storage/batches/batch-frame.ts";
 import { findAnyCopy, findCopy, isCopy } from "../../../../src/topics/delays/copies.ts";
-import { isMarkedTombstone } from "../../../../src/topics/records/erasing-mark.ts";
+import { isMarkedTombstone, withoutErasing } from "../../../../src/topics/records/erasing-mark.ts";
 import { findKey } from "../../../../src/topics/records/key-hash.ts";
 import type { DecodedEntry } from "../../../../src/topics/state/commands.ts";
 import { erasesKeys, NO_KEY_ERASURE } from "../../../../src/topics/state/erasure-point.ts";
@@ -49,9 +49,9 @@ export class History {
     for (const [at, command] of entry.commands.entries()) {
       const outcome = outcomes[at];
       if (command.kind === "append") {
-        const { stored, recordCount, transaction } = command;
+        const { stored, keptTombstones = [], recordCount, transaction } = command;
         const bodies = stored
-          ? bodiesOf(convertStored(stored), 0, recordCount)
+          ? bodiesOf(withoutErasing(convertStored(stored), keptTombstones), 0, recordCount)
           : bodiesOf(entry.records, position, recordCount);
         if (!stored) position += recordCount;
         if (outcome?.kind !== "appended" || outcome.duplicate) continue;
