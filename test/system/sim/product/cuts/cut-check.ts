@@ -46,7 +46,7 @@ export function withoutOmitted(
   return source.without(offsets);
 }
 
-/** Whether the restore has each committed record, by ID. It leaves out those that retention or compaction may have removed. */
+/** Whether the restore has each committed record, by ID. It leaves out those that retention or compaction may have removed, and canceled ones. */
 export function findPresence(parts: readonly RestoredPart[]): Map<string, boolean> {
   const presence = new Map<string, boolean>();
   for (const { source, firstOffset, nextOffset, records } of parts) {
@@ -61,7 +61,8 @@ export function findPresence(parts: readonly RestoredPart[]): Map<string, boolea
         (latest.get(key)?.isDeletion !== false || (latest.get(key)?.offset ?? 0) > offset);
       // An earlier restore may have copied only a part of a transaction.
       const isInherited = source.origin?.source.entries.get(offset) === entry;
-      if (!isUnknown && !isInherited) presence.set(content, offsets.has(offset));
+      const isCanceled = !offsets.has(offset) && source.mayBeCanceled(entry);
+      if (!isUnknown && !isInherited && !isCanceled) presence.set(content, offsets.has(offset));
     }
   }
   return presence;
