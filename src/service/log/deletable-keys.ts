@@ -3,7 +3,7 @@
  *
  * 1. The keys whose latest record is not a tombstone, or is one that has left their history.
  * 2. The other keys that have an HTTP stream, which then has no data. They are found by the records of the streams' states.
- * 3. The keys of which only copies of delayed records remain, because retention or compaction has removed the originals.
+ * 3. The keys of which only copies of delayed records or of dead letters remain, because retention or compaction has removed the originals.
  */
 
 import { concat, EMPTY_BYTES } from "../../base/bytes.ts";

@@ -331,8 +331,10 @@ export class PartitionKeyedRecords implements KeyedRecords {
   /** @returns undefined when it takes too long: it continues, and the next call gets what it has found */
   async #find(range: KeyQuery, dueMs: number): Promise<KeyMatches | undefined> {
     const { from, before, newestFirst } = range;
+    const end =
+      newestFirst && !this.#selector.isOfCopies ? this.#reader.visibleEnd(before) : before;
     const query = newestFirst
-      ? { ...range, before: Math.max(from, this.#reader.visibleEnd(before)) }
+      ? { ...range, before: Math.max(from, end) }
       : { ...range, from: Math.min(before, this.#reader.skipAborted(from)) };
     if (this.#range === undefined) return everyOffset(query);
     this.#index.noteRead();
