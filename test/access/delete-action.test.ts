@@ -63,6 +63,7 @@ for (const server of [0, 1]) {
     for (const records of [
       [tombstone("ann/3"), tombstone("bob/1")],
       [tombstone("ann/3"), record("ann/4")],
+      [{ ...record("ann/3"), deletion: true }],
       [tombstone("$stream/bob/1")],
       [tombstone("")],
     ])

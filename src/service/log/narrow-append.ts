@@ -4,7 +4,7 @@ import { STREAM_STATE_PREFIX } from "../../base/partitions.ts";
 import { cannotLookBack, refusalError, refuse } from "../../topics/definitions/errors.ts";
 import type { UnchangedKeys } from "../../topics/records/appends.ts";
 import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
-import { isTombstone } from "../../topics/records/record.ts";
+import { isTombstone, valueOfRecord } from "../../topics/records/record.ts";
 import type { Acknowledgement, Appending, Partition, ProduceBatch } from "../../topics/topics.ts";
 import { asksForDelay, nameOfKey, type TopicUse, wideUse } from "../access/topic-use.ts";
 
@@ -30,7 +30,10 @@ export function useOfCheckedBatch({
     const name = hasKey ? nameOfKey(record.subarray(key.start, key.end)) : "";
     // Such a record could delete a stream, or fence its producers.
     if (name.startsWith(STREAM_STATE_PREFIX)) return wideUse("write the state of a stream");
-    (isTombstone(record) ? deleted : names).add(name);
+    const isDeletion = isTombstone(record);
+    if (isDeletion) deleted.add(name);
+    // Readers get the value of a tombstone too.
+    if (!isDeletion || valueOfRecord(record).length > 0) names.add(name);
   }
   const watched = unchanged?.keys.map(nameOfKey);
   const isDelayed = options.some(asksForDelay);
