@@ -41,3 +41,21 @@ for (const partitions of [1, 3])
     assert.doesNotMatch(await site.run(`${restore} all --undo-deletions`), /lacks/);
     assert.equal((await site.run("consume all")).match(/private/g)?.length, 3);
   });
+
+test("a second restore leaves out the keys that were deleted after the first", async (t) => {
+  const site = await ArchivedServer.start(t);
+  const backup = join(site.dir, "backup");
+  await site.run("topic create chats");
+  await site.run("produce chats --key ann -m private");
+  await site.run("produce chats --key bob -m kept");
+  await site.run(`backup ${backup}`);
+  const until = new Date(Date.now() + 1).toISOString();
+  await eventually("the time has passed", () => new Date().toISOString() > until);
+  await site.run(`backup ${backup}`);
+  await site.run("topic delete chats --yes");
+  await site.run(`restore ${backup} chats --yes`);
+  await site.run("delete-keys chats --key ann --yes");
+  await site.run(`backup ${backup}`);
+  await site.run(`restore ${backup} chats --until ${until} --as copy`);
+  assert.equal((await site.run("consume copy")).match(/private|kept/g)?.join(), "kept");
+});

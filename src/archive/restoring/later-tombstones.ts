@@ -2,10 +2,9 @@
 
 import { MalformedBytesError } from "../../base/bytes.ts";
 import { elementAt, hasReason, type ProglogError } from "../../base/errors.ts";
-import { ERASE_ON } from "../../base/setting-definitions.ts";
 import { markOf } from "../../topics/records/erasing-mark.ts";
 import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
-import { unmarkedEndOf } from "../../topics/state/erasure-point.ts";
+import { erasingRangeOf } from "../../topics/state/erasure-point.ts";
 import { decodePartitionData } from "../../topics/state/partition-data.ts";
 import type { ArchivedState } from "../format/heads.ts";
 import type { PartitionArchive } from "../format/partition-archive.ts";
@@ -23,20 +22,31 @@ export interface TombstoneSearch {
   readonly archive: PartitionArchive;
   readonly plan: RestorePlan;
   readonly untilUs: number | undefined;
+  /** Opens the archives of the later topics that were restored under the same name. Their deletions count too. */
+  readonly openSuccessors?: (() => Promise<readonly PartitionArchive[]>) | undefined;
   /** If it is given, it is told of damage, and the search continues behind that. */
   readonly onDamage: ((damage: ProglogError) => void) | undefined;
 }
 
 /** Yields the tombstones of one block at a time, oldest first. @throws ARCHIVE_DAMAGED, and what the store throws */
 export async function* laterTombstones(search: TombstoneSearch): AsyncGenerator<LaterTombstone[]> {
+  yield* tombstonesIn(search, false);
+  for (const archive of (await search.openSuccessors?.()) ?? [])
+    yield* tombstonesIn({ ...search, archive }, true);
+}
+
+async function* tombstonesIn(
+  search: TombstoneSearch,
+  isSuccessor: boolean,
+): AsyncGenerator<LaterTombstone[]> {
   const { archive, plan, untilUs = plan.state.timeUs } = search;
   const { head } = archive;
   if (head?.state === undefined) return;
   const { unmarkedEnd, end } = erasingEndsOf(head.state);
   const { life: ownLife = head.life, endOffset, omitted } = plan;
-  for (let life = ownLife; life <= head.life && end > 0; life += 1) {
-    // After a topic has lost its end, other records have those offsets, and only their times show that they are later.
-    const isOwn = life === ownLife;
+  for (let life = isSuccessor ? 0 : ownLife; life <= head.life && end > 0; life += 1) {
+    // After a topic has lost its end or was restored, other records have those offsets, and only their times show that they are later.
+    const isOwn = !isSuccessor && life === ownLife;
     const from = isOwn ? Math.min(endOffset, omitted?.nextFrom(0) ?? endOffset) : 0;
     const to = life === head.life ? end : Number.POSITIVE_INFINITY;
     for await (const { block, first, end: last } of readLife(search, life, from, to)) {
@@ -63,10 +73,8 @@ export async function* laterTombstones(search: TombstoneSearch): AsyncGenerator<
 function erasingEndsOf({ bytes, nextOffset }: ArchivedState) {
   try {
     const data = decodePartitionData(bytes, { skipsLargeSections: true });
-    const { settings, keyErasure, deletionsEnd } = data;
-    const unmarkedEnd =
-      settings.eraseDeletedKeys === ERASE_ON ? nextOffset : unmarkedEndOf(keyErasure);
-    return { unmarkedEnd, end: Math.max(unmarkedEnd, keyErasure.endOffset, deletionsEnd) };
+    const { before, markedFrom = nextOffset } = erasingRangeOf(data);
+    return { unmarkedEnd: markedFrom, end: Math.max(before, markedFrom, data.deletionsEnd) };
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
     return { unmarkedEnd: 0, end: nextOffset };

@@ -56,6 +56,8 @@ export interface TransferOptions {
   readonly untilUs?: number | undefined;
   /** Also restores the records of the keys that were deleted after that time, or after the cut. */
   readonly undoesDeletions?: boolean | undefined;
+  /** As `TombstoneSearch.openSuccessors`, for the archived partition with that ID. */
+  readonly openSuccessors?: ((topicId: number) => Promise<PartitionArchive[]>) | undefined;
   /** Replaces the default. */
   readonly deletionLimits?: DeletionLimits | undefined;
   /** Restores what there is when the archive lacks records of that time, or is damaged. */
@@ -128,7 +130,14 @@ export class RecordTransfer {
       if (!this.#notes.includes(note)) this.#notes.push(note);
     };
     const { untilUs, mayBeInexact, deletionLimits } = options;
-    const search = { ...planned, untilUs, onDamage: mayBeInexact ? noteDamage : undefined };
+    const openSuccessors = async () =>
+      (await options.openSuccessors?.(planned.archive.topicId)) ?? [];
+    const search = {
+      ...planned,
+      untilUs,
+      openSuccessors,
+      onDamage: mayBeInexact ? noteDamage : undefined,
+    };
     const read = (from: number, to: number) => this.#readPlanned(from, to);
     this.#deletions = new LaterDeletions(search, read, deletionLimits);
   }

@@ -4,6 +4,7 @@ import { printTime } from "../../base/units.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type { ArchivedCluster } from "../format/cluster-archive.ts";
 import { clusterLists } from "../format/cluster-archive.ts";
+import { orderOf } from "../format/compacted-ranges.ts";
 import { directoryOf } from "../format/heads.ts";
 import { PartitionArchive } from "../format/partition-archive.ts";
 import { beforeGrowth, membersOf, type WholeTopic } from "../format/partitioned-topics.ts";
@@ -13,6 +14,24 @@ import { type Creation, RestorePlanner } from "./restore-plan.ts";
 export interface ChosenTopic extends WholeTopic {
   /** Why it may be the wrong one; only with `mayBeInexact`. */
   readonly doubt?: string;
+  /** The later topics with its name. */
+  readonly later?: readonly WholeTopic[];
+}
+
+/** Opens the archives of the partitions that have replaced this one of `chosen` through a restore. */
+export async function openSuccessors(
+  store: ArchiveStore,
+  chosen: ChosenTopic,
+  partitionId: number,
+): Promise<PartitionArchive[]> {
+  const own = membersOf(chosen).find(({ topicId }) => topicId === partitionId);
+  const successors = (chosen.later ?? [])
+    .flatMap(membersOf)
+    .filter(({ name }) => name === own?.name)
+    .filter(({ state }) => state && orderOf(state.bytes, state.nextOffset).isRestored);
+  return await Promise.all(
+    successors.map((one) => PartitionArchive.openToRestore(store, one.clusterId, one.topicId)),
+  );
 }
 
 /** An archived topic that a restore of everything leaves out. */
@@ -37,6 +56,8 @@ interface Evidence {
 export class TopicChoice {
   readonly #store: ArchiveStore;
   readonly #topics: readonly WholeTopic[];
+  /** Also those that {@link without} has left out. */
+  #allTopics: readonly WholeTopic[];
   readonly #cluster: ArchivedCluster | undefined;
   readonly #untilUs: number | undefined;
   readonly #evidence = new Map<number, Evidence>();
@@ -54,6 +75,7 @@ export class TopicChoice {
   ) {
     this.#store = store;
     this.#topics = topics;
+    this.#allTopics = topics;
     this.#cluster = cluster;
     this.#untilUs = untilUs;
   }
@@ -107,7 +129,7 @@ export class TopicChoice {
     mayBeInexact = false,
   ): Promise<ChosenTopic | undefined> {
     const whole = await this.#choose(name, isOneOfAll, mayBeInexact);
-    const chosen = whole && (await this.#withoutLaterPartitions(whole));
+    const chosen = whole && (await this.#asChosen(whole));
     const id = this.listedId(name);
     if (chosen === undefined || id === undefined) return chosen;
     if (this.#topics.some(({ topicId }) => topicId === id)) return chosen;
@@ -117,6 +139,13 @@ export class TopicChoice {
     if (chosen.topicId > id && !isLater) return chosen;
     const doubt = `the topic that had this name, with ID ${id}, is not in the archive`;
     return mayBeInexact && !isLater ? { ...chosen, doubt } : undefined;
+  }
+
+  async #asChosen(topic: ChosenTopic): Promise<ChosenTopic> {
+    const later = this.#allTopics.filter(
+      ({ name, topicId }) => name === topic.name && topicId > topic.topicId,
+    );
+    return { ...(await this.#withoutLaterPartitions(topic)), ...(later.length > 0 && { later }) };
   }
 
   /** Omits the partitions of which the archive shows that they were added after that time. */
@@ -185,13 +214,13 @@ export class TopicChoice {
   }
 
   /** @param id any ID that the topic has had, or that of one of its partitions */
-  async topicWithId(id: number): Promise<WholeTopic | undefined> {
+  async topicWithId(id: number): Promise<ChosenTopic | undefined> {
     const topic = this.#topics.find(
       (one) =>
         topicIdsOf(one.topicId, one.generations).includes(id) ||
         membersOf(one).some(({ topicId }) => topicId === id),
     );
-    return topic && (await this.#withoutLaterPartitions(topic));
+    return topic && (await this.#asChosen(topic));
   }
 
   /** The choice as if the topic with this ID had never existed. */
@@ -200,7 +229,14 @@ export class TopicChoice {
     const isOther = ({ topicId }: { readonly topicId: number }) => topicId !== id;
     const listed = this.#cluster;
     const cluster = listed && { ...listed, topics: listed.topics.filter(isOther) };
-    return new TopicChoice(this.#store, this.#topics.filter(isOther), cluster, this.#untilUs);
+    const choice = new TopicChoice(
+      this.#store,
+      this.#topics.filter(isOther),
+      cluster,
+      this.#untilUs,
+    );
+    choice.#allTopics = this.#allTopics;
+    return choice;
   }
 
   /** Whether the archive shows that the topic had been deleted by that time. */

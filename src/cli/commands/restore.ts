@@ -20,6 +20,7 @@ import { findAccess } from "../../archive/restoring/archived-access.ts";
 import {
   type ChosenTopic,
   type OmittedTopic,
+  openSuccessors,
   TopicChoice,
 } from "../../archive/restoring/topic-choice.ts";
 import {
@@ -312,7 +313,10 @@ function unknownTopics(
   return unreadable.filter(({ topicId }) => listed.every((topic) => topic.topicId < topicId));
 }
 
-interface Restore extends Request, ClusterRequest, Pick<RestoreOptions, "confirm"> {
+interface Restore
+  extends Request,
+    ClusterRequest,
+    Pick<RestoreOptions, "confirm" | "openSuccessors"> {
   /** See {@link lostPartitionIds}. */
   readonly lostIds: number;
   /** See {@link wantedPartitions}. */
@@ -353,7 +357,11 @@ async function restoreChosen(
 ): Promise<RestoredPartition[]> {
   const { store, untilUs, name = topic.name } = restore;
   const work = topic.partitions === undefined ? restorePlain : restorePartitioned;
-  const restored = await work(topic, restore, context);
+  const restored = await work(
+    topic,
+    { ...restore, openSuccessors: (id) => openSuccessors(store, topic, id) },
+    context,
+  );
   for (const line of describeDifferences(name, restored, topic.doubt, untilUs)) context.say(line);
   for (const archived of membersOf(topic)) {
     const number = parsePartitionName(archived.name)?.partition;
