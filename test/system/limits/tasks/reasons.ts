@@ -13,6 +13,11 @@ export const TASKS_WITHOUT_ROW: Readonly<Record<string, readonly string[]>> = {
     ["sample the load", "sample the lag of groups"],
   "It keeps a fixed number of timers, which `streams/life-cycle` tests, and reads one record at a time.":
     ["delete expired streams"],
+  "It reads a megabyte at a time, in turn with the other reads of backlogs, and keeps a bounded set of ranges.":
+    ["skip the tombstones of queues"],
+  "It reads the last record of one segment at a time, and keeps a sum for each consumer group.": [
+    "find what holds a full disk",
+  ],
   "It compares fingerprints, a hash, or the records of a limited range of offsets.": [
     "compare replicas with their leaders",
     "compare the outcomes of replicas",
