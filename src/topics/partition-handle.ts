@@ -4,7 +4,7 @@ import { type RecordSpans, spansOf } from "../base/bytes.ts";
 import type { Clock, Logger } from "../base/environment.ts";
 import { assert, elementAt, hasReason, ProglogError, withOutcome } from "../base/errors.ts";
 import type { HasLevel } from "../base/features.ts";
-import { LEVELS } from "../base/features.ts";
+import { LEVELS, needLevel } from "../base/features.ts";
 import type { Freshness } from "../base/freshness.ts";
 import type { Generations } from "../base/generations.ts";
 import { RELAY_PRODUCER_PREFIX } from "../base/job-identity.ts";
@@ -23,6 +23,7 @@ import { cannotLookBack, refusalError, refuse, topicRestoring } from "./definiti
 import { idBaseOf } from "./definitions/id-base.ts";
 import { checkProducerId, isTemporaryProducerId } from "./definitions/names.ts";
 import type { StoredSettingName, TopicSettings } from "./definitions/settings.ts";
+import { TOPIC_SETTING_TABLE } from "./definitions/settings.ts";
 import { checkRoomForCopies, DueTimes, refuseDelayedTombstones } from "./delays/due-times.ts";
 import type { ErasureRange } from "./delays/erasure.ts";
 import type { DeadLetterMemory } from "./delivery/dead-letter-planner.ts";
@@ -76,7 +77,12 @@ import type { PartitionMachine } from "./replica/partition-machine.ts";
 import { Schedules } from "./schedules/schedules.ts";
 import type { UnchangedHashes } from "./state/batches.ts";
 import type { CommandOf, ProposedAppend, ProposedCommand } from "./state/commands.ts";
-import { type ErasureStep, type PromisedErasure, waitingRangeOf } from "./state/erasure-point.ts";
+import {
+  type ErasureStep,
+  type PromisedErasure,
+  waitingRangeOf,
+  withPromise,
+} from "./state/erasure-point.ts";
 import type { CommandOutcome } from "./state/partition-state.ts";
 import { hasArchivedName } from "./state/restore-point.ts";
 import type {
@@ -621,12 +627,13 @@ export class PartitionHandle implements Partition {
 
   /** @param isDue is asked just before the proposal, because counting the losses takes time */
   async trim(
-    beforeOffset: number,
+    wanted: number,
     { caller }: Waiting = {},
     cause: TrimCause = { reason: "request" },
     isDue = () => true,
     holders: KeepingTrim["holders"] = [],
   ): Promise<TrimResult> {
+    const beforeOffset = this.#trimEndOf(wanted);
     const spared = holders.map(({ group }) => group);
     const lossCount = new LossCount(this.groups.led, beforeOffset, spared);
     if (lossCount.needsRead) await lossCount.read(caller);
@@ -645,8 +652,7 @@ export class PartitionHandle implements Partition {
     const { firstOffset, delayedCount = 0 } = await this.#propose(command, "trimmed", options);
     const lostCount = lostBefore.reduce((sum, [state, was]) => sum + state.overtaken - was, 0);
     // An earlier attempt of the same call may have dropped jobs.
-    const mayRepeat =
-      beforeOffset > 0 && beforeOffset <= fromOffset && lostBefore.some(([, was]) => was > 0);
+    const mayRepeat = wanted > 0 && wanted <= fromOffset && lostBefore.some(([, was]) => was > 0);
     const droppedJobs = isCounted && !mayRepeat ? lostCount : undefined;
     if (beforeOffset > fromOffset && firstOffset >= beforeOffset)
       this.#logger.info("Trimmed a topic", {
@@ -665,9 +671,15 @@ export class PartitionHandle implements Partition {
     return { firstOffset, droppedJobs };
   }
 
+  /** A trim that removes no record must not drop the jobs that are kept below the first offset either. */
+  #trimEndOf(beforeOffset: number): number {
+    const { kept, startOffset } = this.#replica.state;
+    return beforeOffset <= startOffset && kept.isUsed ? 0 : beforeOffset;
+  }
+
   async previewTrim(beforeOffset: number, { caller }: Waiting = {}): Promise<TrimResult> {
     await this.confirm({ caller });
-    const lossCount = new LossCount(this.groups.led, beforeOffset);
+    const lossCount = new LossCount(this.groups.led, this.#trimEndOf(beforeOffset));
     if (lossCount.needsRead) await lossCount.read(caller);
     lossCount.end();
     const isCounted = this.#raft.isLeaderReady && !lossCount.needsRead;
@@ -727,7 +739,18 @@ export class PartitionHandle implements Partition {
     try {
       const isNamed = (name: keyof TopicSettings & StoredSettingName) =>
         changes[name] !== undefined || cleared.includes(name);
-      const promises = isNamed("eraseDeletedKeys") && this.groups.led.hasLevel(LEVELS.heldErasure);
+      const { hasLevel } = this.groups.led;
+      const { state } = this.#replica;
+      if (
+        withPromise(state, TOPIC_SETTING_TABLE.change(state.settings, changes, cleared)) !==
+        state.keyErasure
+      )
+        needLevel(
+          hasLevel,
+          LEVELS.heldErasure,
+          "weaken erase-deleted-keys while tombstones may be waiting",
+        );
+      const promises = isNamed("eraseDeletedKeys") && hasLevel(LEVELS.heldErasure);
       const kind = promises ? "settings-promising" : "settings";
       const makesRoom = SPACE_SETTINGS.some(isNamed);
       await this.#propose({ kind, changes, cleared }, "settings", { makesRoom });

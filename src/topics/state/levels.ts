@@ -7,7 +7,8 @@ import { concernsDeletions, type ProposedCommand } from "./commands.ts";
 import { hasExceptions } from "./erasure-point.ts";
 import type { PartitionState } from "./partition-state.ts";
 
-const SKIPPING = "make a consumer group skip tombstones, as a new queue does";
+const SKIPPING =
+  "make a consumer group skip tombstones, as a new queue does without --skip-tombstones off";
 
 const ERASURE_COMMANDS: ReadonlySet<ProposedCommand["kind"]> = new Set([
   "erase-keys-except",

@@ -3,7 +3,9 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { backUpTopic } from "../../../src/archive/upload.ts";
+import { LEVEL_FLOOR } from "../../../src/base/features.ts";
 import { ERASE_AUTO, ERASE_OFF, ERASE_ON } from "../../../src/base/setting-definitions.ts";
+import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import { Tombstones } from "../../../src/topics/keys/tombstones.ts";
 import type { PartitionHandle } from "../../../src/topics/partition-handle.ts";
@@ -168,4 +170,15 @@ test("a deletion is erased after a restart", async (t) => {
   await first.node.close();
   const { remaining } = await start(t, { fs: first.fs, clock: first.clock, seed: 2 });
   assert.equal(await remaining(), "ann=deleted");
+});
+
+test("before the upgrade is finalized, erasure cannot be turned off while a deletion waits", async (t) => {
+  t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVEL_FLOOR);
+  const { append, create, remaining, topics } = await start(t);
+  await create();
+  await append("ann=1 ann");
+  const turnOff = () => topics.update("t", { eraseDeletedKeys: ERASE_OFF }, []);
+  await assert.rejects(turnOff(), { reason: "FEATURE_LEVEL_LOW" });
+  assert.equal(await remaining(), "ann=deleted");
+  await turnOff();
 });

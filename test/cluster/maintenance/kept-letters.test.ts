@@ -254,6 +254,17 @@ test("a delayed job keeps the ID that its producer got", async (t) => {
   assert.deepEqual(await queue.retry(), ["ann=bad"]);
 });
 
+test("a trim that removes no record leaves the kept jobs", async (t) => {
+  const queue = await start(t);
+  await queue.append("ann=bad", "bob=finished");
+  await queue.work();
+  await queue.expire();
+  const { firstOffset } = queue.topic.status();
+  assert.equal((await queue.run(queue.topic.previewTrim(firstOffset))).droppedJobs, 0);
+  assert.deepEqual(await queue.run(queue.topic.trim(firstOffset)), { firstOffset, droppedJobs: 0 });
+  assert.deepEqual(await queue.retry(), ["ann=bad"]);
+});
+
 test("a trim drops the kept jobs, and counts them", async (t) => {
   const queue = await start(t);
   await queue.append("ann=bad", "bob=finished");
