@@ -60,7 +60,7 @@ await listKeys(log.topic("a"));
 `;
 
 /** The member of each type whose change has an upgrade note. */
-const CHANGED: Readonly<Record<string, string>> = {};
+const CHANGED: Readonly<Record<string, string>> = { Admin: "trimTopic" };
 
 const { version, revision } = PREVIOUS_RELEASE;
 mkdirSync("dist", { recursive: true });
