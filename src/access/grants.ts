@@ -261,19 +261,12 @@ const MAY_DELETE = 128;
 /** `[count varint]`, and for each `[actions u8][part u8: 0 the whole topic, 1 keys, 2 groups; see MAY_DELETE][topic][key or group]?`. */
 export const GRANTS: Codec<readonly Grant[]> = listOf<Grant>({
   write: (writer, { actions, topic, key, group }) => {
-    writer.u8(actions & ~ACTIONS.delete);
-    const added = actions & ACTIONS.delete ? MAY_DELETE : 0;
-    if (key !== undefined)
-      writer
-        .u8(KEYS + added)
-        .text(topic)
-        .text(key);
-    else if (group !== undefined)
-      writer
-        .u8(GROUPS + added)
-        .text(topic)
-        .text(group);
-    else writer.u8(WHOLE_TOPIC + added).text(topic);
+    const mayDelete = (actions & ACTIONS.delete) !== 0;
+    const part = key !== undefined ? KEYS : group !== undefined ? GROUPS : WHOLE_TOPIC;
+    writer.u8(mayDelete ? actions - ACTIONS.delete : actions);
+    writer.u8(mayDelete ? part + MAY_DELETE : part).text(topic);
+    const name = key ?? group;
+    if (name !== undefined) writer.text(name);
   },
   read: (reader) => {
     const [first, second] = [reader.u8(), reader.u8()];
