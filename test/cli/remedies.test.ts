@@ -302,6 +302,8 @@ const PROSE = [
   // The tests above follow these.
   "run the command again with the consume permission",
   "Repair a copy of the directory",
+  // restored-deletions.test.ts follows this.
+  "Only a restore with --undo-deletions",
   // These correct a command line.
   "requires exactly one TOPIC",
   "Cannot use --from-dir with --server",

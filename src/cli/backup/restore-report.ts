@@ -54,7 +54,7 @@ function describeDeletions(topic: string, restored: readonly RestoredPartition[]
   const records = restored.reduce((sum, one) => sum + one.deletedRecords, 0);
   return (
     keys > 0 &&
-    `Topic ${topic} lacks ${countRecords(records)} of ${plural(keys, "key")} that the archive deletes after the restored time. To get them back, delete the topic and restore it with --undo-deletions`
+    `Topic ${topic} lacks ${countRecords(records)} of ${plural(keys, "key")} that the archive deletes after the restored time. Only a restore with --undo-deletions has them`
   );
 }
 
