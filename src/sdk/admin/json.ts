@@ -253,16 +253,17 @@ function decodeStatus(status: unknown): LogStatus {
 
 function decodeErasure(json: Json): KeyErasure {
   const { erasedOffset, waitingTombstones, waitingFor, dueTimeUnixUs, rewritingServers } = json;
+  const jobs = ((json["unfinishedJobs"] ?? []) as Json[]).map(({ group, jobId = "" }) => ({
+    group: group as string,
+    jobId: jobId as string,
+  }));
   return {
     erasedOffset: countOf(erasedOffset),
     waitingTombstones: waitingTombstones === undefined ? undefined : countOf(waitingTombstones),
     waitingFor: fromEnum("KEY_ERASURE_WAIT", waitingFor ?? UNSPECIFIED),
     dueTime: timeOfUs(dueTimeUnixUs),
     rewritingServers: (rewritingServers ?? []) as string[],
-    unfinishedJobs: ((json["unfinishedJobs"] ?? []) as Json[]).map(({ group, jobId = "" }) => ({
-      group: group as string,
-      jobId: jobId as string,
-    })),
+    ...(jobs.length > 0 && { unfinishedJobs: jobs }),
   };
 }
 

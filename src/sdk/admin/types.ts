@@ -128,8 +128,8 @@ export interface KeyErasure {
   readonly dueTime: Date | undefined;
   /** The IDs of the servers that have not reported yet that their files lack the erased records. */
   readonly rewritingServers: readonly string[];
-  /** Up to ten of the jobs that must run or be canceled before their keys can be erased. */
-  readonly unfinishedJobs: readonly { readonly group: string; readonly jobId: string }[];
+  /** Up to ten of the jobs that must run or be canceled before their keys can be erased. Absent if there are none. */
+  readonly unfinishedJobs?: readonly { readonly group: string; readonly jobId: string }[];
 }
 
 /** For a partitioned topic, the counts are sums over its partitions. */
