@@ -41,7 +41,7 @@ proglog consume orders-v2 --group billing --format 'new %v\\n'
 proglog job reschedule orders billing $(id waiting)
 proglog consume orders --group billing --follow --count 1 --format 'old %v\\n'
 `);
-  assert.deepEqual(linesOf("copied", printed).sort(), ["canceled", "finished", "waiting"]);
+  assert.deepEqual(linesOf("copied", printed).sort(), ["finished", "waiting"]);
   assert.deepEqual(linesOf("delayed", printed), []);
   assert.deepEqual(linesOf("new", printed), ["later"]);
   assert.deepEqual(linesOf("old", printed), ["waiting"]);
