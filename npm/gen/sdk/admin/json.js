@@ -194,16 +194,17 @@ function decodeStatus(status) {
 }
 function decodeErasure(json) {
     const { erasedOffset, waitingTombstones, waitingFor, dueTimeUnixUs, rewritingServers } = json;
+    const jobs = (json["unfinishedJobs"] ?? []).map(({ group, jobId = "" }) => ({
+        group: group,
+        jobId: jobId,
+    }));
     return {
         erasedOffset: countOf(erasedOffset),
         waitingTombstones: waitingTombstones === undefined ? undefined : countOf(waitingTombstones),
         waitingFor: fromEnum("KEY_ERASURE_WAIT", waitingFor ?? UNSPECIFIED),
         dueTime: timeOfUs(dueTimeUnixUs),
         rewritingServers: (rewritingServers ?? []),
-        unfinishedJobs: (json["unfinishedJobs"] ?? []).map(({ group, jobId = "" }) => ({
-            group: group,
-            jobId: jobId,
-        })),
+        ...(jobs.length > 0 && { unfinishedJobs: jobs }),
     };
 }
 export function decodeKafkaGroups(json) {

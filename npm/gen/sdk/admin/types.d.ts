@@ -113,8 +113,8 @@ export interface KeyErasure {
     readonly dueTime: Date | undefined;
     /** The IDs of the servers that have not reported yet that their files lack the erased records. */
     readonly rewritingServers: readonly string[];
-    /** Up to ten of the jobs that must run or be canceled before their keys can be erased. */
-    readonly unfinishedJobs: readonly {
+    /** Up to ten of the jobs that must run or be canceled before their keys can be erased. Absent if there are none. */
+    readonly unfinishedJobs?: readonly {
         readonly group: string;
         readonly jobId: string;
     }[];
