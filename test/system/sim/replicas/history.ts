@@ -1,6 +1,12 @@
 import { bytesEqual, type RecordSpans } from "../../../../src/base/bytes.ts";
 import { convertStored } from "../../../../src/storage/batches/batch-frame.ts";
-import { findAnyCopy, findCopy, isCopy } from "../../../../src/topics/delays/copies.ts";
+import {
+  type FoundCopy,
+  findAnyCopy,
+  findCopy,
+  isCopy,
+  notBeforeOf,
+} from "../../../../src/topics/delays/copies.ts";
 import { isMarkedTombstone, withoutErasing } from "../../../../src/topics/records/erasing-mark.ts";
 import { findKey } from "../../../../src/topics/records/key-hash.ts";
 import type { DecodedEntry } from "../../../../src/topics/state/commands.ts";
@@ -36,6 +42,8 @@ export class History {
   /** The last erasure of copies, and the compaction that had been decided before it. */
   #erasure = { id: 0, compaction: NOT_COMPACTED };
   readonly #records = new Map<number, KnownRecord>();
+  /** The offsets of the delayed records that have a cancellation. */
+  readonly #canceled = new Set<number>();
   readonly #byKey = new Map<string, KnownRecord[]>();
   #open: { readonly record: KnownRecord; readonly key: TransactionKey }[] = [];
 
@@ -85,6 +93,13 @@ export class History {
       later.offset > offset &&
       later.offset < before;
     return key !== undefined && (this.#byKey.get(key) ?? []).some(deletes);
+  }
+
+  /** Whether the record is delayed, and has a cancellation or a later tombstone of its key. */
+  isCanceled(record: KnownRecord): boolean {
+    const { body, offset } = record;
+    if (notBeforeOf(body, 0, body.length) === undefined) return false;
+    return this.#canceled.has(offset) || this.isDeleted(record, Number.POSITIVE_INFINITY);
   }
 
   /** Whether an erasure of deleted keys removes the record, or the delayed record whose copy it is. */
@@ -165,6 +180,9 @@ export class History {
       fate: transaction ? "open" : "committed",
     };
     this.#records.set(offset, record);
+    const copy: FoundCopy = { originalOffset: 0, start: 0 };
+    if (findCopy(body, 0, body.length, copy) && copy.start === body.length && !copy.dueMs)
+      this.#canceled.add(copy.originalOffset);
     if (key !== undefined) this.#byKey.set(key, [...(this.#byKey.get(key) ?? []), record]);
     if (transaction) this.#open.push({ record, key: transaction });
   }

@@ -52,6 +52,8 @@ export class Reads {
     const history = this.#witness.historyOf(replica);
     const key = history.at(draw.integer(startOffset, nextOffset))?.key ?? "none";
     const prefix = key.slice(0, draw.integer(1, Math.min(key.length, 14)));
+    // Reads of the whole topic may skip canceled records.
+    const isLive: Shows = (record) => isVisible(record) && !history.isCanceled(record);
     const hasKey: Shows = (record) => record.key === key && isVisible(record);
     const hasPrefix: Shows = (record) =>
       record.key?.startsWith(prefix) === true && isVisible(record);
@@ -96,15 +98,20 @@ export class Reads {
     const ofHistory = () => handle.select({ key: Buffer.from(key) });
     const ofPrefix = () => handle.select({ key: Buffer.from(prefix), isPrefix: true });
     const reads = [
-      async () => check("A read", await handle.readRun(from, limits), isVisible),
-      async () => check("A tail", handle.readTail(from, limits), isVisible),
+      async () => check("A read", await handle.readRun(from, limits), isLive, isVisible),
+      async () => check("A tail", handle.readTail(from, limits), isLive, isVisible),
       async () => {
         const run = await handle.readStored(from, { ...limits, givesBack: true });
         check("A backup's read", run, isCommitted);
       },
       async () => {
         const run = await handle.uncommitted.readRun(from, limits);
-        check("An uncommitted read", run, (record) => !record.isCopy);
+        check(
+          "An uncommitted read",
+          run,
+          (record) => !record.isCopy && !history.isCanceled(record),
+          (record) => !record.isCopy,
+        );
       },
       ...readBothWays("by key", () => handle.ofKey(Buffer.from(key)), hasKey),
       ...readBothWays("of a key's history", ofHistory, ...inHistory(hasKey)),

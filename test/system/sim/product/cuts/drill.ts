@@ -148,6 +148,8 @@ export class CutDrill {
       ? new Set(records.filter(({ offset }) => offset >= position).map(({ content }) => content))
       : await spare.drain(source.name, group, nextOffset);
     for (const input of source.between(0, source.now.logEndOffset)) {
+      // Reads skip the delayed records of deleted keys, so they do not show whether the restore has this one.
+      if (!presence.has(input.content) && source.mayBeCanceled(input)) continue;
       const output = outputs.of(input);
       const hasOutput = output === undefined ? false : presence.get(output);
       const wrong = (what: string) =>
