@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
-import { mkdtemp, readdir, rm, stat } from "node:fs/promises";
+import { statSync } from "node:fs";
+import { mkdtemp, readdir, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
@@ -113,8 +114,9 @@ export class TaskStage {
   }
 
   async bytesOf(pattern: RegExp): Promise<number> {
-    const sizes = await Promise.all((await this.files(pattern)).map((path) => stat(path)));
-    return sizes.reduce((sum, { size }) => sum + size, 0);
+    // The files that a compaction has replaced are deleted in the background.
+    const sizeOf = (path: string) => statSync(path, { throwIfNoEntry: false })?.size ?? 0;
+    return (await this.files(pattern)).reduce((sum, path) => sum + sizeOf(path), 0);
   }
 
   /** Runs all tasks of that name once. */
