@@ -14,11 +14,11 @@ export function deleteKey(topic: string, key: Uint8Array) {
   const request = { ...filter, deletable: true, consistency: ReadConsistency.LINEARIZABLE };
   return deleteListedKeys(topic, {
     callsAtOnce: AT_ONCE,
-    failureOf: (thrown) =>
-      ConnectError.from(thrown).findDetails(ErrorInfoSchema)[0] ?? {
-        metadata: {},
-        mayBeDone: true,
-      },
+    failureOf(thrown) {
+      const [info] = ConnectError.from(thrown).findDetails(ErrorInfoSchema);
+      // A single tombstone is never sent again in parts, so its outcome does not matter.
+      return { reason: info?.reason, metadata: info?.metadata ?? {}, mayBeDone: true };
+    },
     list: async ({ name, topicId }, pageToken) => {
       const page = deletablePageOf(
         await log.listKeys({ ...request, topic: name, topicId: BigInt(topicId), pageToken }),
