@@ -52,7 +52,7 @@ test("dead letters", async () => {
   const end = "proglog consume orders --group billing --format 'again %v\\n'";
   const printed = await follow(`${FAILING}${recipe("operations/consumer-groups", "groups")}${end}`);
   assert.match(printed, /^0-1 +bad +1 +\S+ +\S+ +exit code 1$/m);
-  assert.match(printed, /^bad$/m);
+  assert.ok(printed.includes(`"value":"${btoa("bad")}"`), printed);
   assert.deepEqual(printed.match(/^again .*$/gm), ["again worse"]);
 });
 

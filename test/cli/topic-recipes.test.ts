@@ -70,7 +70,7 @@ ${recipe("concepts/records-and-topics", "delete-topic")}
 proglog topic list -o json | jq -r '"topic " + .name'
 `);
   assert.deepEqual(linesOf("kept", printed), ["100"]);
-  assert.match(printed, /^bad$/m);
+  assert.ok(printed.includes(`"value":"${btoa("bad")}"`), printed);
   assert.deepEqual(linesOf("retried", printed), ["worse"]);
   assert.deepEqual(linesOf("moved", printed).sort(), ["bad", "worse"]);
   assert.doesNotMatch(printed, /^group billing/m);
