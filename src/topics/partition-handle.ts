@@ -442,11 +442,7 @@ export class PartitionHandle implements Partition {
     if (!batch.isFromKafka || batch.mayHaveTombstones === false) return undefined;
     const { compression, eraseDeletedKeys } = this.#replica.state.settings;
     const isKept = compression === 1 && batch.options === undefined && !this.#isStamped;
-    if (
-      !isKept ||
-      eraseDeletedKeys !== ERASE_AUTO ||
-      !this.groups.led.hasLevel(LEVELS.keptTombstones)
-    )
+    if (!isKept || eraseDeletedKeys !== ERASE_AUTO || !this.#hasLevel(LEVELS.keptTombstones))
       return undefined;
     const { maxRecordBytes } = this.#replica.effectiveSettings;
     return keptTombstonesOf(recordsOf(batch), maxRecordBytes - ENVELOPE_BYTES_MAX);
@@ -739,18 +735,17 @@ export class PartitionHandle implements Partition {
     try {
       const isNamed = (name: keyof TopicSettings & StoredSettingName) =>
         changes[name] !== undefined || cleared.includes(name);
-      const { hasLevel } = this.groups.led;
       const { state } = this.#replica;
       if (
         withPromise(state, TOPIC_SETTING_TABLE.change(state.settings, changes, cleared)) !==
         state.keyErasure
       )
         needLevel(
-          hasLevel,
+          this.#hasLevel,
           LEVELS.heldErasure,
           "weaken erase-deleted-keys while tombstones may be waiting",
         );
-      const promises = isNamed("eraseDeletedKeys") && hasLevel(LEVELS.heldErasure);
+      const promises = isNamed("eraseDeletedKeys") && this.#hasLevel(LEVELS.heldErasure);
       const kind = promises ? "settings-promising" : "settings";
       const makesRoom = SPACE_SETTINGS.some(isNamed);
       await this.#propose({ kind, changes, cleared }, "settings", { makesRoom });

@@ -54,7 +54,7 @@ const COPY_PREFIX = prefixOf(COPY_NAME);
 const TIME_PREFIX = prefixOf("proglog-time");
 const KEPT_PREFIX = prefixOf("proglog-kept");
 
-/** A kept copy is at most so much larger than its job's record. */
+/** The most bytes by which a kept copy exceeds its job's record. */
 export const KEPT_OVERHEAD_BYTES = 1 + KEPT_PREFIX.length + 5 * VARINT_BYTES_MAX;
 
 function prefixOf(name: string): Uint8Array {

@@ -28,7 +28,7 @@ import type { UnindexedOffsets } from "./unindexed-offsets.ts";
 const CHECKED_KEYS_MIN = 128;
 const CHECKED_KEYS_MAX = 4_096;
 
-/** Those keys take at most so much memory, with this much for each beside its bytes. */
+/** The memory limit of those keys, and the overhead of each. */
 const CHECKED_BYTES_MAX = MIB;
 const KEY_OBJECT_BYTES = 192;
 
