@@ -56,6 +56,9 @@ const ReasonTopicReserved Reason = "TOPIC_RESERVED"
 // ReasonErasureOff: An erasure was requested, but the topic keeps the histories of deleted keys.
 const ReasonErasureOff Reason = "ERASURE_OFF"
 
+// ReasonDeletionPending: `DeleteKeys` has not finished within the time of the call. The keys that it has deleted stay deleted.
+const ReasonDeletionPending Reason = "DELETION_PENDING"
+
 // ReasonErasurePending: The erasure of deleted keys has not finished within the time of the call. It waits for the key index, an open transaction, the archive, or the job or the servers that the error names.
 const ReasonErasurePending Reason = "ERASURE_PENDING"
 
@@ -442,7 +445,8 @@ func (r Reason) code() string {
 		ReasonServerIDTaken,
 		ReasonTokenExists:
 		return "already_exists"
-	case ReasonErasurePending,
+	case ReasonDeletionPending,
+		ReasonErasurePending,
 		ReasonTopicRestoring,
 		ReasonTransactionPending,
 		ReasonArchiveUnavailable,
@@ -610,7 +614,8 @@ func (r Reason) retry() string {
 		ReasonMetadataDiverged,
 		ReasonJournalCorrupt:
 		return "no"
-	case ReasonErasurePending,
+	case ReasonDeletionPending,
+		ReasonErasurePending,
 		ReasonTopicRestoring,
 		ReasonGroupMembersFull,
 		ReasonTransactionPending,
@@ -641,7 +646,8 @@ func (r Reason) retry() string {
 // isRetryable reports whether the same call may succeed later.
 func (r Reason) isRetryable() bool {
 	switch r {
-	case ReasonErasurePending,
+	case ReasonDeletionPending,
+		ReasonErasurePending,
 		ReasonTopicRestoring,
 		ReasonGroupMembersFull,
 		ReasonTransactionPending,

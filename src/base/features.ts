@@ -24,6 +24,7 @@ export const FEATURES = {
   hiddenJobs: [26, "Readers do not get the delayed records that were canceled."],
   deleteAction: [26, "Erasing needs the action `delete`."],
   keptTombstones: [26, "A Kafka producer's batch with null values stays compressed."],
+  wholeTopics: [26, "A request that names a partitioned topic covers all of its partitions."],
 } as const;
 
 type Feature = keyof typeof FEATURES;

@@ -137,6 +137,13 @@ const TABLE = {
     fix: "Set the topic's `erase-deleted-keys` to `auto`, and delete the keys again.",
     metadata: ["topic"],
   },
+  DELETION_PENDING: {
+    code: "unavailable",
+    retry: "after-backoff",
+    when: "`DeleteKeys` has not finished within the time of the call. The keys that it has deleted stay deleted.",
+    fix: "Repeat the call with `resume_token` set to the metadata's `resumeToken`.",
+    metadata: ["topic", "resumeToken", "keyCount", "jobCount"],
+  },
   ERASURE_PENDING: {
     code: "unavailable",
     retry: "after-backoff",

@@ -86,7 +86,8 @@ const ANY = {
   max: Number.POSITIVE_INFINITY,
   isCheckedLater: true,
 } as const;
-const PAGE_TOKEN = { min: 0, max: 4_096 };
+/** It can have a position for each partition, as a cursor does. */
+const PAGE_TOKEN = { min: 0, max: 65_536 };
 
 const IN_GROUP = { topic: TOPIC, group: GROUP_NAME };
 const OF_SCHEDULE = { topic: TOPIC, name: { min: 1, max: SCHEDULE_LIMITS.nameLength } };
@@ -94,6 +95,7 @@ const IN_KAFKA_GROUP = { topic: TOPIC, group: { min: 1, max: NAME_BYTES_MAX } };
 /** A member of a group is named as a producer is. */
 const MEMBER = PRODUCER_ID;
 const START = { offset: ANY, last_records: ANY, append_time_unix_us: ANY };
+const CURSORS = { cursor: PAGE_TOKEN, end_cursor: PAGE_TOKEN, end_time_unix_us: ANY };
 /** Checked as they are read: a call may have many. */
 const SETTLED_OFFSETS = { min: 0, max: SETTLED_OFFSETS_MAX, isCheckedLater: true } as const;
 
@@ -153,8 +155,8 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.v1.Producer": { id: { ...PRODUCER_ID, isCheckedLater: true } },
   "proglog.v1.ProduceStreamRequest": { batches: ANY },
   "proglog.v1.OpenProducerRequest": { topic: TOPIC, producer_id: PRODUCER_ID },
-  "proglog.v1.ConsumeRequest": { topic: TOPIC, ...START },
-  "proglog.v1.ConsumeStreamRequest": { topic: TOPIC, ...START },
+  "proglog.v1.ConsumeRequest": { topic: TOPIC, ...START, ...CURSORS },
+  "proglog.v1.ConsumeStreamRequest": { topic: TOPIC, ...START, ...CURSORS },
   "proglog.v1.GetLatestRequest": { topic: TOPIC, read_offset: ANY },
   "proglog.v1.ListKeysRequest": {
     topic: TOPIC,

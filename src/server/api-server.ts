@@ -181,7 +181,6 @@ export class ApiServer {
       trustedMetrics: undefined,
       restartBlockers: (address) => restartBlockers(node.view, address),
     };
-    const service = new Service(node);
     const stats = options.stats ?? new CallStats();
     const earlyService = new Service(early);
     const forwarding = new ForwardingClient(
@@ -189,6 +188,8 @@ export class ApiServer {
       earlyService,
       stats,
     );
+    const remoteLog = new GrpcRemoteLog(forwarding);
+    const service = new Service(node, remoteLog);
     const methods = new MethodServer(service, forwarding);
     const earlyMethods = new MethodServer(earlyService, forwarding);
     const services = servicesOf(methods, earlyMethods, limits, stats, options);
@@ -205,7 +206,7 @@ export class ApiServer {
       externalAddresses: (nodeId) => node.cluster?.externalAddressOf(nodeId) ?? "",
     });
     this.#streams = new StreamServer(
-      new StreamLog(service, new GrpcRemoteLog(forwarding)),
+      new StreamLog(service, remoteLog),
       this.#calls.context,
       this.#calls.admission,
       stats,

@@ -604,9 +604,7 @@ export class RequestContext implements Abortable, Deadlined {
   /** Called when the front end has closed the request. */
   onClosed(): void {
     if (this.isOver) return;
-    this.isOver = true;
-    this.releaseBody();
-    this.free(this.#retainedBytes);
+    this.release();
     if (!this.isAnswered) {
       const gone = new ProglogError("CANCELED", "The client canceled the call");
       this.failed(gone);
@@ -618,6 +616,17 @@ export class RequestContext implements Abortable, Deadlined {
     if (this.waitsForLimits && this.refusal?.reason === "RATE_LIMITED") stats.activeCount -= 1;
     else stats.ended(this.origin.system, this.outcome, durationMs);
     this.leave?.(this);
+    this.runEndings();
+  }
+
+  /** Marks the request as over, and releases the memory that it has retained. */
+  protected release(): void {
+    this.isOver = true;
+    this.releaseBody();
+    this.free(this.#retainedBytes);
+  }
+
+  protected runEndings(): void {
     const endings = this.#endings;
     if (endings === undefined) return;
     this.#endings = undefined;

@@ -9,6 +9,7 @@ import type { RequestContext } from "./context.ts";
 import type { RequestLimits } from "./limits.ts";
 import type { NodeSource } from "./node-source.ts";
 import type { ChosenPartition } from "./routing/partition-choice.ts";
+import type { WholeTopic } from "./routing/whole-topic.ts";
 
 /** The partition of a request, and which server can serve it. */
 export interface Target extends PartitionAddress {
@@ -55,6 +56,11 @@ export interface Operation<Request, Result> extends Rule<Request> {
     context: RequestContext,
     need: TopicNeed,
   ) => Promise<Result>;
+  /**
+   * Serves a request that names a partitioned topic, if `partitionOf` selects no partition or refuses to. It runs on the
+   * server that the client has called, and the request has been authorized and metered.
+   */
+  readonly serveWhole?: ((whole: WholeTopic, request: Request) => Promise<Result>) | undefined;
   /** Counts the records of a request, for a caller that has limits. */
   readonly meterRequest?: ((request: Request, meter: CallerMeter) => void) | undefined;
   /** Counts the records of a result. @returns the result, or a stream that counts its records as they pass */

@@ -1,6 +1,6 @@
 import { unknownAccess } from "../access/access-control.ts";
-import { InvariantError } from "../base/errors.ts";
-import type { HasLevel } from "../base/features.ts";
+import { assert, InvariantError } from "../base/errors.ts";
+import { type HasLevel, LEVELS } from "../base/features.ts";
 import { partitionIdOf, partitionName } from "../base/partitions.ts";
 import { KIB } from "../base/units.ts";
 import { topicNotFound } from "../topics/definitions/errors.ts";
@@ -13,6 +13,7 @@ import {
 } from "../topics/records/partitioning.ts";
 import type { Change, RequestContext } from "./context.ts";
 import { KafkaDirectory } from "./kafka/directory.ts";
+import type { RemoteLog } from "./log/remote-log.ts";
 import type { NodeSource } from "./node-source.ts";
 import type { Operation, Target, TopicRequest } from "./operation.ts";
 import { onAllPartitions, type PartitionOutcome } from "./routing/all-partitions.ts";
@@ -23,10 +24,12 @@ import {
   checkWholeTopic,
   mayBeMisrouted,
   mayHaveGrown,
+  needsSeveral,
   PartitionRouter,
   toPartition,
   withGroupHint,
 } from "./routing/partition-router.ts";
+import { WholeTopic } from "./routing/whole-topic.ts";
 
 /** The memory of a request for one of many partitions, and of its decoded response. */
 export const SPANNED_PARTITION_BYTES = 4 * KIB;
@@ -120,7 +123,7 @@ export const neverForward: Forward<never> = () => {
  * | admit | `admission/admission.ts` | Before the body is read: authentication, deadline, limits and memory budgets. |
  * | authorize | `access/guard.ts` | The caller must have the entrance's action on the resource of the request. |
  * | meter | `access/caller-meter.ts` | Records count against the caller's limits. The front end counts the bytes. |
- * | partition | `routing/partition-router.ts` | If the request names a partitioned topic, its keys select a partition. |
+ * | partition | `routing/partition-router.ts` | If the request names a partitioned topic, its keys select a partition. If they select none or several, `routing/whole-topic.ts` serves it in parts. |
  * | route | `routing/leader-search.ts` | The request is served here, or forwarded once to the leader. |
  * | validate, serve | the operation | The operation checks its limits, and calls the topic. |
  *
@@ -130,10 +133,13 @@ export class Service {
   readonly kafka: KafkaDirectory;
   readonly #node: NodeSource;
   readonly #router = new PartitionRouter();
+  readonly #remote: RemoteLog | undefined;
 
-  constructor(node: NodeSource) {
+  /** @param remote reaches the partitions of other servers. Without it, a request has to select one partition */
+  constructor(node: NodeSource, remote?: RemoteLog) {
     this.kafka = new KafkaDirectory(node);
     this.#node = node;
+    this.#remote = remote;
   }
 
   /** The ID of this server; undefined while it is starting. */
@@ -262,7 +268,16 @@ export class Service {
         waitEndMs,
       });
     };
-    const choose = () => operation.partitionOf?.(request, topic);
+    const remote = this.#remote;
+    const serveWhole = remote && this.#allowsWhole(context) ? operation.serveWhole : undefined;
+    const choose = () => {
+      try {
+        return operation.partitionOf?.(request, topic);
+      } catch (thrown) {
+        if (serveWhole === undefined || !needsSeveral(thrown)) throw thrown;
+        return undefined;
+      }
+    };
     const chosen = this.#router.select(
       topic,
       context.forwardedPartitionId,
@@ -275,6 +290,11 @@ export class Service {
     }
     // An earlier attempt may have selected a partition of a topic that has since been replaced.
     context.partition = target;
+    if (serveWhole !== undefined && remote !== undefined) {
+      // A request is forwarded only once. The other server tries again when it knows the partitions.
+      if (context.origin.isForwarded) throw notLeader(topic.name, undefined);
+      return serveWhole(this.#wholeOf(topic, context, remote), request);
+    }
     // Every server can serve such a request for the whole topic.
     if (target.orHere === true) return operation.serve(this.#node, request, context, "replica");
     if (span === undefined) throw partitionRequired(topic);
@@ -315,6 +335,27 @@ export class Service {
       return await span({ topic, request, serve: settle, serveAll });
     };
     return run().finally(() => items?.release());
+  }
+
+  /** The libraries of 0.22.0 learn of partitions from PARTITION_REQUIRED. Later ones state their version (ADR 106). */
+  #allowsWhole({ origin }: RequestContext): boolean {
+    return this.hasLevel(LEVELS.wholeTopics) || origin.addressee?.includes(";") === true;
+  }
+
+  #wholeOf(topic: PartitionedTopic, context: RequestContext, remote: RemoteLog): WholeTopic {
+    return new WholeTopic(
+      topic,
+      this.#node,
+      context,
+      remote,
+      (operation, request, part, forward) => {
+        const target = operation.targetOf(request);
+        assert(target !== undefined, "An operation without a target was run for a partition");
+        part.partition = target;
+        const call = { operation, request, context: part, forward, span: undefined };
+        return this.#search(call, target, {});
+      },
+    );
   }
 
   async #search<Request, Result, Other>(

@@ -4,7 +4,7 @@ import { allPartitions, namePartitions } from "../../base/partitions.ts";
 import type { PartitionedTopic } from "../../topics/records/partitioning.ts";
 
 /** The partitions that one request is sent to at the same time. */
-const CONCURRENCY = 64;
+export const PARTITIONS_AT_ONCE = 64;
 
 /** What one partition has made of a request. */
 export type PartitionOutcome<Value> =
@@ -17,7 +17,7 @@ export async function onAllPartitions<Value>(
   serve: (partition: number) => Promise<PartitionOutcome<Value>>,
 ): Promise<PartitionOutcome<Value>[]> {
   const outcomes: PartitionOutcome<Value>[] = [];
-  await forEachOf(allPartitions(partitionCount), CONCURRENCY, async (partition) => {
+  await forEachOf(allPartitions(partitionCount), PARTITIONS_AT_ONCE, async (partition) => {
     outcomes[partition] = await serve(partition);
   });
   return outcomes;

@@ -102,6 +102,11 @@ export function mayBeMisrouted(thrown: unknown): boolean {
   return reasons.some((reason) => hasReason(thrown, reason));
 }
 
+/** True if no single partition can serve the request. */
+export function needsSeveral(thrown: unknown): boolean {
+  return hasReason(thrown, "PARTITION_REQUIRED") || hasReason(thrown, "KEYS_SPAN_PARTITIONS");
+}
+
 /** PARTITION_REQUIRED tells a producer the layout. This adds whether it should spread small bulks (ADR 27). */
 export async function withGroupHint(
   thrown: unknown,

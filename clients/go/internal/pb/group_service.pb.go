@@ -3008,6 +3008,7 @@ type ReceiveResponse struct {
 	DecodeGrace           *durationpb.Duration   `protobuf:"bytes,13,opt,name=decode_grace,json=decodeGrace,proto3" json:"decode_grace,omitempty"`
 	AsideBlocksKey        bool                   `protobuf:"varint,14,opt,name=aside_blocks_key,json=asideBlocksKey,proto3" json:"aside_blocks_key,omitempty"`
 	CanceledOffsets       []uint64               `protobuf:"varint,15,rep,packed,name=canceled_offsets,json=canceledOffsets,proto3" json:"canceled_offsets,omitempty"`
+	Partition             *uint32                `protobuf:"varint,16,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -3145,6 +3146,13 @@ func (x *ReceiveResponse) GetCanceledOffsets() []uint64 {
 		return x.CanceledOffsets
 	}
 	return nil
+}
+
+func (x *ReceiveResponse) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
 }
 
 type SettleRequest struct {
@@ -6583,7 +6591,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x04wait\x18\t \x01(\v2\x19.google.protobuf.DurationR\x04wait\"^\n" +
 	"\x0eReceivedRecord\x122\n" +
 	"\x06record\x18\x01 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\x12\x18\n" +
-	"\aattempt\x18\x02 \x01(\rR\aattempt\"\xa4\x05\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\"\xd5\x05\n" +
 	"\x0fReceiveResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ReceivedRecordR\arecords\x12\x1f\n" +
 	"\vdelivery_id\x18\x02 \x01(\x04R\n" +
@@ -6603,7 +6611,10 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\roriginal_name\x18\f \x01(\tR\foriginalName\x12<\n" +
 	"\fdecode_grace\x18\r \x01(\v2\x19.google.protobuf.DurationR\vdecodeGrace\x12(\n" +
 	"\x10aside_blocks_key\x18\x0e \x01(\bR\x0easideBlocksKey\x12)\n" +
-	"\x10canceled_offsets\x18\x0f \x03(\x04R\x0fcanceledOffsets\"\xc4\x01\n" +
+	"\x10canceled_offsets\x18\x0f \x03(\x04R\x0fcanceledOffsets\x12!\n" +
+	"\tpartition\x18\x10 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partition\"\xc4\x01\n" +
 	"\rSettleRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x16\n" +
@@ -7220,6 +7231,7 @@ func file_proglog_go_group_service_proto_init() {
 		(*ResetKafkaOffsetsRequest_AppendTimeUnixUs)(nil),
 	}
 	file_proglog_go_group_service_proto_msgTypes[24].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[34].OneofWrappers = []any{}
 	file_proglog_go_group_service_proto_msgTypes[40].OneofWrappers = []any{
 		(*MoveGroupRequest_Offset)(nil),
 		(*MoveGroupRequest_LastRecords)(nil),

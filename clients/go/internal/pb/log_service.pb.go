@@ -22,6 +22,55 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type KeyOrder int32
+
+const (
+	KeyOrder_KEY_ORDER_UNSPECIFIED  KeyOrder = 0
+	KeyOrder_KEY_ORDER_NEWEST_FIRST KeyOrder = 1
+	KeyOrder_KEY_ORDER_ASCENDING    KeyOrder = 2
+)
+
+// Enum value maps for KeyOrder.
+var (
+	KeyOrder_name = map[int32]string{
+		0: "KEY_ORDER_UNSPECIFIED",
+		1: "KEY_ORDER_NEWEST_FIRST",
+		2: "KEY_ORDER_ASCENDING",
+	}
+	KeyOrder_value = map[string]int32{
+		"KEY_ORDER_UNSPECIFIED":  0,
+		"KEY_ORDER_NEWEST_FIRST": 1,
+		"KEY_ORDER_ASCENDING":    2,
+	}
+)
+
+func (x KeyOrder) Enum() *KeyOrder {
+	p := new(KeyOrder)
+	*p = x
+	return p
+}
+
+func (x KeyOrder) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (KeyOrder) Descriptor() protoreflect.EnumDescriptor {
+	return file_proglog_go_log_service_proto_enumTypes[0].Descriptor()
+}
+
+func (KeyOrder) Type() protoreflect.EnumType {
+	return &file_proglog_go_log_service_proto_enumTypes[0]
+}
+
+func (x KeyOrder) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use KeyOrder.Descriptor instead.
+func (KeyOrder) EnumDescriptor() ([]byte, []int) {
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{0}
+}
+
 type ProduceRequest struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	Topic              string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -34,6 +83,8 @@ type ProduceRequest struct {
 	UnchangedSince     *uint64                `protobuf:"varint,11,opt,name=unchanged_since,json=unchangedSince,proto3,oneof" json:"unchanged_since,omitempty"`
 	FencingScope       string                 `protobuf:"bytes,12,opt,name=fencing_scope,json=fencingScope,proto3" json:"fencing_scope,omitempty"`
 	RecordOptions      []*RecordOptions       `protobuf:"bytes,13,rep,name=record_options,json=recordOptions,proto3" json:"record_options,omitempty"`
+	ExpectedKeys       []*ExpectedKey         `protobuf:"bytes,14,rep,name=expected_keys,json=expectedKeys,proto3" json:"expected_keys,omitempty"`
+	CopyTombstones     bool                   `protobuf:"varint,15,opt,name=copy_tombstones,json=copyTombstones,proto3" json:"copy_tombstones,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -138,6 +189,72 @@ func (x *ProduceRequest) GetRecordOptions() []*RecordOptions {
 	return nil
 }
 
+func (x *ProduceRequest) GetExpectedKeys() []*ExpectedKey {
+	if x != nil {
+		return x.ExpectedKeys
+	}
+	return nil
+}
+
+func (x *ProduceRequest) GetCopyTombstones() bool {
+	if x != nil {
+		return x.CopyTombstones
+	}
+	return false
+}
+
+type ExpectedKey struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	LastOffset    *uint64                `protobuf:"varint,2,opt,name=last_offset,json=lastOffset,proto3,oneof" json:"last_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExpectedKey) Reset() {
+	*x = ExpectedKey{}
+	mi := &file_proglog_go_log_service_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpectedKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpectedKey) ProtoMessage() {}
+
+func (x *ExpectedKey) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_log_service_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpectedKey.ProtoReflect.Descriptor instead.
+func (*ExpectedKey) Descriptor() ([]byte, []int) {
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ExpectedKey) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *ExpectedKey) GetLastOffset() uint64 {
+	if x != nil && x.LastOffset != nil {
+		return *x.LastOffset
+	}
+	return 0
+}
+
 type RecordOptions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Index uint32                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -153,7 +270,7 @@ type RecordOptions struct {
 
 func (x *RecordOptions) Reset() {
 	*x = RecordOptions{}
-	mi := &file_proglog_go_log_service_proto_msgTypes[1]
+	mi := &file_proglog_go_log_service_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -165,7 +282,7 @@ func (x *RecordOptions) String() string {
 func (*RecordOptions) ProtoMessage() {}
 
 func (x *RecordOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_log_service_proto_msgTypes[1]
+	mi := &file_proglog_go_log_service_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -178,7 +295,7 @@ func (x *RecordOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordOptions.ProtoReflect.Descriptor instead.
 func (*RecordOptions) Descriptor() ([]byte, []int) {
-	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{1}
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *RecordOptions) GetIndex() uint32 {
@@ -247,7 +364,7 @@ type Producer struct {
 
 func (x *Producer) Reset() {
 	*x = Producer{}
-	mi := &file_proglog_go_log_service_proto_msgTypes[2]
+	mi := &file_proglog_go_log_service_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -259,7 +376,7 @@ func (x *Producer) String() string {
 func (*Producer) ProtoMessage() {}
 
 func (x *Producer) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_log_service_proto_msgTypes[2]
+	mi := &file_proglog_go_log_service_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -272,7 +389,7 @@ func (x *Producer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Producer.ProtoReflect.Descriptor instead.
 func (*Producer) Descriptor() ([]byte, []int) {
-	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{2}
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Producer) GetId() string {
@@ -307,13 +424,14 @@ type ProduceResponse struct {
 	DuplicateRecords []*DuplicateRecord     `protobuf:"bytes,7,rep,name=duplicate_records,json=duplicateRecords,proto3" json:"duplicate_records,omitempty"`
 	Partition        *uint32                `protobuf:"varint,8,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	HasLimitedGroup  *bool                  `protobuf:"varint,9,opt,name=has_limited_group,json=hasLimitedGroup,proto3,oneof" json:"has_limited_group,omitempty"`
+	Records          []*ProducedRecord      `protobuf:"bytes,10,rep,name=records,proto3" json:"records,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ProduceResponse) Reset() {
 	*x = ProduceResponse{}
-	mi := &file_proglog_go_log_service_proto_msgTypes[3]
+	mi := &file_proglog_go_log_service_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -325,7 +443,7 @@ func (x *ProduceResponse) String() string {
 func (*ProduceResponse) ProtoMessage() {}
 
 func (x *ProduceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_log_service_proto_msgTypes[3]
+	mi := &file_proglog_go_log_service_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -338,7 +456,7 @@ func (x *ProduceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceResponse.ProtoReflect.Descriptor instead.
 func (*ProduceResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{3}
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ProduceResponse) GetFirstOffset() uint64 {
@@ -404,6 +522,65 @@ func (x *ProduceResponse) GetHasLimitedGroup() bool {
 	return false
 }
 
+func (x *ProduceResponse) GetRecords() []*ProducedRecord {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+type ProducedRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Offset        uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProducedRecord) Reset() {
+	*x = ProducedRecord{}
+	mi := &file_proglog_go_log_service_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProducedRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProducedRecord) ProtoMessage() {}
+
+func (x *ProducedRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_log_service_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProducedRecord.ProtoReflect.Descriptor instead.
+func (*ProducedRecord) Descriptor() ([]byte, []int) {
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ProducedRecord) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *ProducedRecord) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
 type DuplicateRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint32                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -414,7 +591,7 @@ type DuplicateRecord struct {
 
 func (x *DuplicateRecord) Reset() {
 	*x = DuplicateRecord{}
-	mi := &file_proglog_go_log_service_proto_msgTypes[4]
+	mi := &file_proglog_go_log_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -426,7 +603,7 @@ func (x *DuplicateRecord) String() string {
 func (*DuplicateRecord) ProtoMessage() {}
 
 func (x *DuplicateRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_log_service_proto_msgTypes[4]
+	mi := &file_proglog_go_log_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -439,7 +616,7 @@ func (x *DuplicateRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DuplicateRecord.ProtoReflect.Descriptor instead.
 func (*DuplicateRecord) Descriptor() ([]byte, []int) {
-	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{4}
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DuplicateRecord) GetIndex() uint32 {
@@ -465,7 +642,7 @@ type ProduceStreamRequest struct {
 
 func (x *ProduceStreamRequest) Reset() {
 	*x = ProduceStreamRequest{}
-	mi := &file_proglog_go_log_service_proto_msgTypes[5]
+	mi := &file_proglog_go_log_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -477,7 +654,7 @@ func (x *ProduceStreamRequest) String() string {
 func (*ProduceStreamRequest) ProtoMessage() {}
 
 func (x *ProduceStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_log_service_proto_msgTypes[5]
+	mi := &file_proglog_go_log_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -490,7 +667,7 @@ func (x *ProduceStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamRequest.ProtoReflect.Descriptor instead.
 func (*ProduceStreamRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{5}
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ProduceStreamRequest) GetBatches() []*ProduceRequest {
@@ -509,7 +686,7 @@ type ProduceStreamResponse struct {
 
 func (x *ProduceStreamResponse) Reset() {
 	*x = ProduceStreamResponse{}
-	mi := &file_proglog_go_log_service_proto_msgTypes[6]
+	mi := &file_proglog_go_log_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -521,7 +698,7 @@ func (x *ProduceStreamResponse) String() string {
 func (*ProduceStreamResponse) ProtoMessage() {}
 
 func (x *ProduceStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_log_service_proto_msgTypes[6]
+	mi := &file_proglog_go_log_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -534,7 +711,7 @@ func (x *ProduceStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamResponse.ProtoReflect.Descriptor instead.
 func (*ProduceStreamResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{6}
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ProduceStreamResponse) GetAcknowledgements() []*ProduceResponse {
@@ -554,7 +731,7 @@ type OpenProducerRequest struct {
 
 func (x *OpenProducerRequest) Reset() {
 	*x = OpenProducerRequest{}
-	mi := &file_proglog_go_log_service_proto_msgTypes[7]
+	mi := &file_proglog_go_log_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -566,7 +743,7 @@ func (x *OpenProducerRequest) String() string {
 func (*OpenProducerRequest) ProtoMessage() {}
 
 func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_log_service_proto_msgTypes[7]
+	mi := &file_proglog_go_log_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -579,7 +756,7 @@ func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerRequest.ProtoReflect.Descriptor instead.
 func (*OpenProducerRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{7}
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *OpenProducerRequest) GetTopic() string {
@@ -607,7 +784,7 @@ type OpenProducerResponse struct {
 
 func (x *OpenProducerResponse) Reset() {
 	*x = OpenProducerResponse{}
-	mi := &file_proglog_go_log_service_proto_msgTypes[8]
+	mi := &file_proglog_go_log_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -619,7 +796,7 @@ func (x *OpenProducerResponse) String() string {
 func (*OpenProducerResponse) ProtoMessage() {}
 
 func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_log_service_proto_msgTypes[8]
+	mi := &file_proglog_go_log_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -632,7 +809,7 @@ func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerResponse.ProtoReflect.Descriptor instead.
 func (*OpenProducerResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{8}
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *OpenProducerResponse) GetEpoch() uint64 {
@@ -676,13 +853,19 @@ type ConsumeRequest struct {
 	IncludeOpenTransactions bool                   `protobuf:"varint,14,opt,name=include_open_transactions,json=includeOpenTransactions,proto3" json:"include_open_transactions,omitempty"`
 	KeyIsPrefix             bool                   `protobuf:"varint,15,opt,name=key_is_prefix,json=keyIsPrefix,proto3" json:"key_is_prefix,omitempty"`
 	RequireUncompacted      bool                   `protobuf:"varint,16,opt,name=require_uncompacted,json=requireUncompacted,proto3" json:"require_uncompacted,omitempty"`
-	unknownFields           protoimpl.UnknownFields
-	sizeCache               protoimpl.SizeCache
+	Cursor                  string                 `protobuf:"bytes,17,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// Types that are valid to be assigned to End:
+	//
+	//	*ConsumeRequest_EndTimeUnixUs
+	//	*ConsumeRequest_EndCursor
+	End           isConsumeRequest_End `protobuf_oneof:"end"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ConsumeRequest) Reset() {
 	*x = ConsumeRequest{}
-	mi := &file_proglog_go_log_service_proto_msgTypes[9]
+	mi := &file_proglog_go_log_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -694,7 +877,7 @@ func (x *ConsumeRequest) String() string {
 func (*ConsumeRequest) ProtoMessage() {}
 
 func (x *ConsumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_log_service_proto_msgTypes[9]
+	mi := &file_proglog_go_log_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -707,7 +890,7 @@ func (x *ConsumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeRequest.ProtoReflect.Descriptor instead.
 func (*ConsumeRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{9}
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ConsumeRequest) GetTopic() string {
@@ -828,6 +1011,38 @@ func (x *ConsumeRequest) GetRequireUncompacted() bool {
 	return false
 }
 
+func (x *ConsumeRequest) GetCursor() string {
+	if x != nil {
+		return x.Cursor
+	}
+	return ""
+}
+
+func (x *ConsumeRequest) GetEnd() isConsumeRequest_End {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *ConsumeRequest) GetEndTimeUnixUs() int64 {
+	if x != nil {
+		if x, ok := x.End.(*ConsumeRequest_EndTimeUnixUs); ok {
+			return x.EndTimeUnixUs
+		}
+	}
+	return 0
+}
+
+func (x *ConsumeRequest) GetEndCursor() string {
+	if x != nil {
+		if x, ok := x.End.(*ConsumeRequest_EndCursor); ok {
+			return x.EndCursor
+		}
+	}
+	return ""
+}
+
 type isConsumeRequest_Start interface {
 	isConsumeRequest_Start()
 }
@@ -850,6 +1065,22 @@ func (*ConsumeRequest_LastRecords) isConsumeRequest_Start() {}
 
 func (*ConsumeRequest_AppendTimeUnixUs) isConsumeRequest_Start() {}
 
+type isConsumeRequest_End interface {
+	isConsumeRequest_End()
+}
+
+type ConsumeRequest_EndTimeUnixUs struct {
+	EndTimeUnixUs int64 `protobuf:"varint,18,opt,name=end_time_unix_us,json=endTimeUnixUs,proto3,oneof"`
+}
+
+type ConsumeRequest_EndCursor struct {
+	EndCursor string `protobuf:"bytes,19,opt,name=end_cursor,json=endCursor,proto3,oneof"`
+}
+
+func (*ConsumeRequest_EndTimeUnixUs) isConsumeRequest_End() {}
+
+func (*ConsumeRequest_EndCursor) isConsumeRequest_End() {}
+
 type ConsumeResponse struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Records          []*ConsumedRecord      `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
@@ -860,13 +1091,16 @@ type ConsumeResponse struct {
 	CleanOffset      uint64                 `protobuf:"varint,13,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
 	Partition        *uint32                `protobuf:"varint,14,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	FilteredByPrefix *bool                  `protobuf:"varint,15,opt,name=filtered_by_prefix,json=filteredByPrefix,proto3,oneof" json:"filtered_by_prefix,omitempty"`
+	Cursor           string                 `protobuf:"bytes,16,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	AtEnd            bool                   `protobuf:"varint,17,opt,name=at_end,json=atEnd,proto3" json:"at_end,omitempty"`
+	StartCursor      string                 `protobuf:"bytes,18,opt,name=start_cursor,json=startCursor,proto3" json:"start_cursor,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ConsumeResponse) Reset() {
 	*x = ConsumeResponse{}
-	mi := &file_proglog_go_log_service_proto_msgTypes[10]
+	mi := &file_proglog_go_log_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -878,7 +1112,7 @@ func (x *ConsumeResponse) String() string {
 func (*ConsumeResponse) ProtoMessage() {}
 
 func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_log_service_proto_msgTypes[10]
+	mi := &file_proglog_go_log_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -891,7 +1125,7 @@ func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeResponse.ProtoReflect.Descriptor instead.
 func (*ConsumeResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{10}
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ConsumeResponse) GetRecords() []*ConsumedRecord {
@@ -950,6 +1184,27 @@ func (x *ConsumeResponse) GetFilteredByPrefix() bool {
 	return false
 }
 
+func (x *ConsumeResponse) GetCursor() string {
+	if x != nil {
+		return x.Cursor
+	}
+	return ""
+}
+
+func (x *ConsumeResponse) GetAtEnd() bool {
+	if x != nil {
+		return x.AtEnd
+	}
+	return false
+}
+
+func (x *ConsumeResponse) GetStartCursor() string {
+	if x != nil {
+		return x.StartCursor
+	}
+	return ""
+}
+
 type ConsumeStreamRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -969,13 +1224,19 @@ type ConsumeStreamRequest struct {
 	IncludeOpenTransactions bool                         `protobuf:"varint,14,opt,name=include_open_transactions,json=includeOpenTransactions,proto3" json:"include_open_transactions,omitempty"`
 	KeyIsPrefix             bool                         `protobuf:"varint,15,opt,name=key_is_prefix,json=keyIsPrefix,proto3" json:"key_is_prefix,omitempty"`
 	RequireUncompacted      bool                         `protobuf:"varint,16,opt,name=require_uncompacted,json=requireUncompacted,proto3" json:"require_uncompacted,omitempty"`
-	unknownFields           protoimpl.UnknownFields
-	sizeCache               protoimpl.SizeCache
+	Cursor                  string                       `protobuf:"bytes,17,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// Types that are valid to be assigned to End:
+	//
+	//	*ConsumeStreamRequest_EndTimeUnixUs
+	//	*ConsumeStreamRequest_EndCursor
+	End           isConsumeStreamRequest_End `protobuf_oneof:"end"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ConsumeStreamRequest) Reset() {
 	*x = ConsumeStreamRequest{}
-	mi := &file_proglog_go_log_service_proto_msgTypes[11]
+	mi := &file_proglog_go_log_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -987,7 +1248,7 @@ func (x *ConsumeStreamRequest) String() string {
 func (*ConsumeStreamRequest) ProtoMessage() {}
 
 func (x *ConsumeStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_log_service_proto_msgTypes[11]
+	mi := &file_proglog_go_log_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1000,7 +1261,7 @@ func (x *ConsumeStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeStreamRequest.ProtoReflect.Descriptor instead.
 func (*ConsumeStreamRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{11}
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ConsumeStreamRequest) GetTopic() string {
@@ -1114,6 +1375,38 @@ func (x *ConsumeStreamRequest) GetRequireUncompacted() bool {
 	return false
 }
 
+func (x *ConsumeStreamRequest) GetCursor() string {
+	if x != nil {
+		return x.Cursor
+	}
+	return ""
+}
+
+func (x *ConsumeStreamRequest) GetEnd() isConsumeStreamRequest_End {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *ConsumeStreamRequest) GetEndTimeUnixUs() int64 {
+	if x != nil {
+		if x, ok := x.End.(*ConsumeStreamRequest_EndTimeUnixUs); ok {
+			return x.EndTimeUnixUs
+		}
+	}
+	return 0
+}
+
+func (x *ConsumeStreamRequest) GetEndCursor() string {
+	if x != nil {
+		if x, ok := x.End.(*ConsumeStreamRequest_EndCursor); ok {
+			return x.EndCursor
+		}
+	}
+	return ""
+}
+
 type isConsumeStreamRequest_Start interface {
 	isConsumeStreamRequest_Start()
 }
@@ -1136,6 +1429,22 @@ func (*ConsumeStreamRequest_LastRecords) isConsumeStreamRequest_Start() {}
 
 func (*ConsumeStreamRequest_AppendTimeUnixUs) isConsumeStreamRequest_Start() {}
 
+type isConsumeStreamRequest_End interface {
+	isConsumeStreamRequest_End()
+}
+
+type ConsumeStreamRequest_EndTimeUnixUs struct {
+	EndTimeUnixUs int64 `protobuf:"varint,18,opt,name=end_time_unix_us,json=endTimeUnixUs,proto3,oneof"`
+}
+
+type ConsumeStreamRequest_EndCursor struct {
+	EndCursor string `protobuf:"bytes,19,opt,name=end_cursor,json=endCursor,proto3,oneof"`
+}
+
+func (*ConsumeStreamRequest_EndTimeUnixUs) isConsumeStreamRequest_End() {}
+
+func (*ConsumeStreamRequest_EndCursor) isConsumeStreamRequest_End() {}
+
 type ConsumeStreamResponse struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Records           []*ConsumedRecord      `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
@@ -1147,13 +1456,16 @@ type ConsumeStreamResponse struct {
 	CleanOffset       uint64                 `protobuf:"varint,13,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
 	Partition         *uint32                `protobuf:"varint,14,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	FilteredByPrefix  *bool                  `protobuf:"varint,15,opt,name=filtered_by_prefix,json=filteredByPrefix,proto3,oneof" json:"filtered_by_prefix,omitempty"`
+	Cursor            string                 `protobuf:"bytes,16,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	AtEnd             bool                   `protobuf:"varint,17,opt,name=at_end,json=atEnd,proto3" json:"at_end,omitempty"`
+	StartCursor       string                 `protobuf:"bytes,18,opt,name=start_cursor,json=startCursor,proto3" json:"start_cursor,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ConsumeStreamResponse) Reset() {
 	*x = ConsumeStreamResponse{}
-	mi := &file_proglog_go_log_service_proto_msgTypes[12]
+	mi := &file_proglog_go_log_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1165,7 +1477,7 @@ func (x *ConsumeStreamResponse) String() string {
 func (*ConsumeStreamResponse) ProtoMessage() {}
 
 func (x *ConsumeStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_log_service_proto_msgTypes[12]
+	mi := &file_proglog_go_log_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1178,7 +1490,7 @@ func (x *ConsumeStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeStreamResponse.ProtoReflect.Descriptor instead.
 func (*ConsumeStreamResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{12}
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ConsumeStreamResponse) GetRecords() []*ConsumedRecord {
@@ -1244,6 +1556,27 @@ func (x *ConsumeStreamResponse) GetFilteredByPrefix() bool {
 	return false
 }
 
+func (x *ConsumeStreamResponse) GetCursor() string {
+	if x != nil {
+		return x.Cursor
+	}
+	return ""
+}
+
+func (x *ConsumeStreamResponse) GetAtEnd() bool {
+	if x != nil {
+		return x.AtEnd
+	}
+	return false
+}
+
+func (x *ConsumeStreamResponse) GetStartCursor() string {
+	if x != nil {
+		return x.StartCursor
+	}
+	return ""
+}
+
 type GetLatestRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -1258,7 +1591,7 @@ type GetLatestRequest struct {
 
 func (x *GetLatestRequest) Reset() {
 	*x = GetLatestRequest{}
-	mi := &file_proglog_go_log_service_proto_msgTypes[13]
+	mi := &file_proglog_go_log_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1270,7 +1603,7 @@ func (x *GetLatestRequest) String() string {
 func (*GetLatestRequest) ProtoMessage() {}
 
 func (x *GetLatestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_log_service_proto_msgTypes[13]
+	mi := &file_proglog_go_log_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1283,7 +1616,7 @@ func (x *GetLatestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLatestRequest.ProtoReflect.Descriptor instead.
 func (*GetLatestRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{13}
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GetLatestRequest) GetTopic() string {
@@ -1334,13 +1667,14 @@ type GetLatestResponse struct {
 	ReadOffset    uint64                 `protobuf:"varint,2,opt,name=read_offset,json=readOffset,proto3" json:"read_offset,omitempty"`
 	TopicId       uint64                 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	Partition     *uint32                `protobuf:"varint,14,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	Snapshots     []*PartitionSnapshot   `protobuf:"bytes,15,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetLatestResponse) Reset() {
 	*x = GetLatestResponse{}
-	mi := &file_proglog_go_log_service_proto_msgTypes[14]
+	mi := &file_proglog_go_log_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1352,7 +1686,7 @@ func (x *GetLatestResponse) String() string {
 func (*GetLatestResponse) ProtoMessage() {}
 
 func (x *GetLatestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_log_service_proto_msgTypes[14]
+	mi := &file_proglog_go_log_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1365,7 +1699,7 @@ func (x *GetLatestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLatestResponse.ProtoReflect.Descriptor instead.
 func (*GetLatestResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{14}
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetLatestResponse) GetResults() []*LatestRecord {
@@ -1396,6 +1730,81 @@ func (x *GetLatestResponse) GetPartition() uint32 {
 	return 0
 }
 
+func (x *GetLatestResponse) GetSnapshots() []*PartitionSnapshot {
+	if x != nil {
+		return x.Snapshots
+	}
+	return nil
+}
+
+type PartitionSnapshot struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	TopicId       uint64                 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	ReadOffset    uint64                 `protobuf:"varint,3,opt,name=read_offset,json=readOffset,proto3" json:"read_offset,omitempty"`
+	KeyNumbers    []uint32               `protobuf:"varint,4,rep,packed,name=key_numbers,json=keyNumbers,proto3" json:"key_numbers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PartitionSnapshot) Reset() {
+	*x = PartitionSnapshot{}
+	mi := &file_proglog_go_log_service_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartitionSnapshot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartitionSnapshot) ProtoMessage() {}
+
+func (x *PartitionSnapshot) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_log_service_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartitionSnapshot.ProtoReflect.Descriptor instead.
+func (*PartitionSnapshot) Descriptor() ([]byte, []int) {
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *PartitionSnapshot) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *PartitionSnapshot) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *PartitionSnapshot) GetReadOffset() uint64 {
+	if x != nil {
+		return x.ReadOffset
+	}
+	return 0
+}
+
+func (x *PartitionSnapshot) GetKeyNumbers() []uint32 {
+	if x != nil {
+		return x.KeyNumbers
+	}
+	return nil
+}
+
 type LatestRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Record        *ConsumedRecord        `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
@@ -1405,7 +1814,7 @@ type LatestRecord struct {
 
 func (x *LatestRecord) Reset() {
 	*x = LatestRecord{}
-	mi := &file_proglog_go_log_service_proto_msgTypes[15]
+	mi := &file_proglog_go_log_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1417,7 +1826,7 @@ func (x *LatestRecord) String() string {
 func (*LatestRecord) ProtoMessage() {}
 
 func (x *LatestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_log_service_proto_msgTypes[15]
+	mi := &file_proglog_go_log_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1430,7 +1839,7 @@ func (x *LatestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatestRecord.ProtoReflect.Descriptor instead.
 func (*LatestRecord) Descriptor() ([]byte, []int) {
-	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{15}
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LatestRecord) GetRecord() *ConsumedRecord {
@@ -1453,13 +1862,15 @@ type ListKeysRequest struct {
 	Deletable     bool                   `protobuf:"varint,9,opt,name=deletable,proto3" json:"deletable,omitempty"`
 	ReadOffset    uint64                 `protobuf:"varint,10,opt,name=read_offset,json=readOffset,proto3" json:"read_offset,omitempty"`
 	BeforeOffset  uint64                 `protobuf:"varint,11,opt,name=before_offset,json=beforeOffset,proto3" json:"before_offset,omitempty"`
+	Order         KeyOrder               `protobuf:"varint,12,opt,name=order,proto3,enum=proglog_go.KeyOrder" json:"order,omitempty"`
+	StartAfter    []byte                 `protobuf:"bytes,13,opt,name=start_after,json=startAfter,proto3" json:"start_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListKeysRequest) Reset() {
 	*x = ListKeysRequest{}
-	mi := &file_proglog_go_log_service_proto_msgTypes[16]
+	mi := &file_proglog_go_log_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1471,7 +1882,7 @@ func (x *ListKeysRequest) String() string {
 func (*ListKeysRequest) ProtoMessage() {}
 
 func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_log_service_proto_msgTypes[16]
+	mi := &file_proglog_go_log_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1484,7 +1895,7 @@ func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListKeysRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{16}
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListKeysRequest) GetTopic() string {
@@ -1564,6 +1975,20 @@ func (x *ListKeysRequest) GetBeforeOffset() uint64 {
 	return 0
 }
 
+func (x *ListKeysRequest) GetOrder() KeyOrder {
+	if x != nil {
+		return x.Order
+	}
+	return KeyOrder_KEY_ORDER_UNSPECIFIED
+}
+
+func (x *ListKeysRequest) GetStartAfter() []byte {
+	if x != nil {
+		return x.StartAfter
+	}
+	return nil
+}
+
 type ListKeysResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Records       []*ConsumedRecord      `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
@@ -1572,6 +1997,7 @@ type ListKeysResponse struct {
 	NextPageToken string                 `protobuf:"bytes,5,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	KeepsHistory  *bool                  `protobuf:"varint,6,opt,name=keeps_history,json=keepsHistory,proto3,oneof" json:"keeps_history,omitempty"`
 	BeforeOffsets []uint64               `protobuf:"varint,7,rep,packed,name=before_offsets,json=beforeOffsets,proto3" json:"before_offsets,omitempty"`
+	Cursor        string                 `protobuf:"bytes,8,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	CleanOffset   uint64                 `protobuf:"varint,13,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
 	Partition     *uint32                `protobuf:"varint,14,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1580,7 +2006,7 @@ type ListKeysResponse struct {
 
 func (x *ListKeysResponse) Reset() {
 	*x = ListKeysResponse{}
-	mi := &file_proglog_go_log_service_proto_msgTypes[17]
+	mi := &file_proglog_go_log_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1592,7 +2018,7 @@ func (x *ListKeysResponse) String() string {
 func (*ListKeysResponse) ProtoMessage() {}
 
 func (x *ListKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_log_service_proto_msgTypes[17]
+	mi := &file_proglog_go_log_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1605,7 +2031,7 @@ func (x *ListKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeysResponse.ProtoReflect.Descriptor instead.
 func (*ListKeysResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{17}
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListKeysResponse) GetRecords() []*ConsumedRecord {
@@ -1650,6 +2076,13 @@ func (x *ListKeysResponse) GetBeforeOffsets() []uint64 {
 	return nil
 }
 
+func (x *ListKeysResponse) GetCursor() string {
+	if x != nil {
+		return x.Cursor
+	}
+	return ""
+}
+
 func (x *ListKeysResponse) GetCleanOffset() uint64 {
 	if x != nil {
 		return x.CleanOffset
@@ -1664,12 +2097,164 @@ func (x *ListKeysResponse) GetPartition() uint32 {
 	return 0
 }
 
+type DeleteKeysRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	KeyPrefix     []byte                 `protobuf:"bytes,3,opt,name=key_prefix,json=keyPrefix,proto3" json:"key_prefix,omitempty"`
+	Erase         bool                   `protobuf:"varint,4,opt,name=erase,proto3" json:"erase,omitempty"`
+	ValidateOnly  bool                   `protobuf:"varint,5,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	TopicId       uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	ResumeToken   string                 `protobuf:"bytes,7,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteKeysRequest) Reset() {
+	*x = DeleteKeysRequest{}
+	mi := &file_proglog_go_log_service_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteKeysRequest) ProtoMessage() {}
+
+func (x *DeleteKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_log_service_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteKeysRequest.ProtoReflect.Descriptor instead.
+func (*DeleteKeysRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *DeleteKeysRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *DeleteKeysRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *DeleteKeysRequest) GetKeyPrefix() []byte {
+	if x != nil {
+		return x.KeyPrefix
+	}
+	return nil
+}
+
+func (x *DeleteKeysRequest) GetErase() bool {
+	if x != nil {
+		return x.Erase
+	}
+	return false
+}
+
+func (x *DeleteKeysRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
+func (x *DeleteKeysRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *DeleteKeysRequest) GetResumeToken() string {
+	if x != nil {
+		return x.ResumeToken
+	}
+	return ""
+}
+
+type DeleteKeysResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	KeyCount      uint64                 `protobuf:"varint,1,opt,name=key_count,json=keyCount,proto3" json:"key_count,omitempty"`
+	JobCount      uint64                 `protobuf:"varint,2,opt,name=job_count,json=jobCount,proto3" json:"job_count,omitempty"`
+	KeepsHistory  bool                   `protobuf:"varint,3,opt,name=keeps_history,json=keepsHistory,proto3" json:"keeps_history,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteKeysResponse) Reset() {
+	*x = DeleteKeysResponse{}
+	mi := &file_proglog_go_log_service_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteKeysResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteKeysResponse) ProtoMessage() {}
+
+func (x *DeleteKeysResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_log_service_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteKeysResponse.ProtoReflect.Descriptor instead.
+func (*DeleteKeysResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *DeleteKeysResponse) GetKeyCount() uint64 {
+	if x != nil {
+		return x.KeyCount
+	}
+	return 0
+}
+
+func (x *DeleteKeysResponse) GetJobCount() uint64 {
+	if x != nil {
+		return x.JobCount
+	}
+	return 0
+}
+
+func (x *DeleteKeysResponse) GetKeepsHistory() bool {
+	if x != nil {
+		return x.KeepsHistory
+	}
+	return false
+}
+
 var File_proglog_go_log_service_proto protoreflect.FileDescriptor
 
 const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\n" +
 	"\x1cproglog_go/log_service.proto\x12\n" +
-	"proglog_go\x1a\x1egoogle/protobuf/duration.proto\x1a\x17proglog_go/record.proto\"\xfd\x03\n" +
+	"proglog_go\x1a\x1egoogle/protobuf/duration.proto\x1a\x17proglog_go/record.proto\"\xe4\x04\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12,\n" +
 	"\arecords\x18\x02 \x03(\v2\x12.proglog_go.RecordR\arecords\x125\n" +
@@ -1681,10 +2266,17 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	" \x03(\fR\runchangedKeys\x12,\n" +
 	"\x0funchanged_since\x18\v \x01(\x04H\x02R\x0eunchangedSince\x88\x01\x01\x12#\n" +
 	"\rfencing_scope\x18\f \x01(\tR\ffencingScope\x12@\n" +
-	"\x0erecord_options\x18\r \x03(\v2\x19.proglog_go.RecordOptionsR\rrecordOptionsB\x17\n" +
+	"\x0erecord_options\x18\r \x03(\v2\x19.proglog_go.RecordOptionsR\rrecordOptions\x12<\n" +
+	"\rexpected_keys\x18\x0e \x03(\v2\x17.proglog_go.ExpectedKeyR\fexpectedKeys\x12'\n" +
+	"\x0fcopy_tombstones\x18\x0f \x01(\bR\x0ecopyTombstonesB\x17\n" +
 	"\x15_expected_next_offsetB\x10\n" +
 	"\x0e_fencing_tokenB\x12\n" +
-	"\x10_unchanged_since\"\x9e\x01\n" +
+	"\x10_unchanged_since\"U\n" +
+	"\vExpectedKey\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12$\n" +
+	"\vlast_offset\x18\x02 \x01(\x04H\x00R\n" +
+	"lastOffset\x88\x01\x01B\x0e\n" +
+	"\f_last_offset\"\x9e\x01\n" +
 	"\rRecordOptions\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x121\n" +
@@ -1694,7 +2286,7 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\bProducer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
-	"\bsequence\x18\x03 \x01(\x04R\bsequence\"\xd5\x03\n" +
+	"\bsequence\x18\x03 \x01(\x04R\bsequence\"\x8b\x04\n" +
 	"\x0fProduceResponse\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x1f\n" +
 	"\vlast_offset\x18\x02 \x01(\x04R\n" +
@@ -1708,10 +2300,15 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"leaderHint\x12H\n" +
 	"\x11duplicate_records\x18\a \x03(\v2\x1b.proglog_go.DuplicateRecordR\x10duplicateRecords\x12!\n" +
 	"\tpartition\x18\b \x01(\rH\x00R\tpartition\x88\x01\x01\x12/\n" +
-	"\x11has_limited_group\x18\t \x01(\bH\x01R\x0fhasLimitedGroup\x88\x01\x01B\f\n" +
+	"\x11has_limited_group\x18\t \x01(\bH\x01R\x0fhasLimitedGroup\x88\x01\x01\x124\n" +
+	"\arecords\x18\n" +
+	" \x03(\v2\x1a.proglog_go.ProducedRecordR\arecordsB\f\n" +
 	"\n" +
 	"_partitionB\x14\n" +
-	"\x12_has_limited_group\"?\n" +
+	"\x12_has_limited_group\"F\n" +
+	"\x0eProducedRecord\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\"?\n" +
 	"\x0fDuplicateRecord\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\"L\n" +
@@ -1727,7 +2324,7 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\"\n" +
 	"\rmax_in_flight\x18\x02 \x01(\rR\vmaxInFlight\x12\x1f\n" +
 	"\vproducer_id\x18\x03 \x01(\tR\n" +
-	"producerId\"\xe5\x04\n" +
+	"producerId\"\xd0\x05\n" +
 	"\x0eConsumeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\x06offset\x18\x02 \x01(\x04H\x00R\x06offset\x12#\n" +
@@ -1744,8 +2341,13 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\fclean_offset\x18\r \x01(\x04R\vcleanOffset\x12:\n" +
 	"\x19include_open_transactions\x18\x0e \x01(\bR\x17includeOpenTransactions\x12\"\n" +
 	"\rkey_is_prefix\x18\x0f \x01(\bR\vkeyIsPrefix\x12/\n" +
-	"\x13require_uncompacted\x18\x10 \x01(\bR\x12requireUncompactedB\a\n" +
-	"\x05start\"\xe8\x02\n" +
+	"\x13require_uncompacted\x18\x10 \x01(\bR\x12requireUncompacted\x12\x16\n" +
+	"\x06cursor\x18\x11 \x01(\tR\x06cursor\x12)\n" +
+	"\x10end_time_unix_us\x18\x12 \x01(\x03H\x01R\rendTimeUnixUs\x12\x1f\n" +
+	"\n" +
+	"end_cursor\x18\x13 \x01(\tH\x01R\tendCursorB\a\n" +
+	"\x05startB\x05\n" +
+	"\x03end\"\xba\x03\n" +
 	"\x0fConsumeResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ConsumedRecordR\arecords\x12#\n" +
 	"\rresume_offset\x18\x02 \x01(\x04R\fresumeOffset\x12%\n" +
@@ -1754,10 +2356,13 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\bfiltered\x18\a \x01(\bR\bfiltered\x12!\n" +
 	"\fclean_offset\x18\r \x01(\x04R\vcleanOffset\x12!\n" +
 	"\tpartition\x18\x0e \x01(\rH\x00R\tpartition\x88\x01\x01\x121\n" +
-	"\x12filtered_by_prefix\x18\x0f \x01(\bH\x01R\x10filteredByPrefix\x88\x01\x01B\f\n" +
+	"\x12filtered_by_prefix\x18\x0f \x01(\bH\x01R\x10filteredByPrefix\x88\x01\x01\x12\x16\n" +
+	"\x06cursor\x18\x10 \x01(\tR\x06cursor\x12\x15\n" +
+	"\x06at_end\x18\x11 \x01(\bR\x05atEnd\x12!\n" +
+	"\fstart_cursor\x18\x12 \x01(\tR\vstartCursorB\f\n" +
 	"\n" +
 	"_partitionB\x15\n" +
-	"\x13_filtered_by_prefix\"\xfb\x04\n" +
+	"\x13_filtered_by_prefix\"\xe6\x05\n" +
 	"\x14ConsumeStreamRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\x06offset\x18\x02 \x01(\x04H\x00R\x06offset\x12#\n" +
@@ -1766,16 +2371,21 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\vconsistency\x18\x05 \x01(\x0e2\x1b.proglog_go.ReadConsistencyR\vconsistency\x12\x19\n" +
 	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12\"\n" +
 	"\n" +
-	"end_offset\x18\a \x01(\x04H\x01R\tendOffset\x88\x01\x01\x12H\n" +
+	"end_offset\x18\a \x01(\x04H\x02R\tendOffset\x88\x01\x01\x12H\n" +
 	"\x12heartbeat_interval\x18\b \x01(\v2\x19.google.protobuf.DurationR\x11heartbeatInterval\x12\x10\n" +
 	"\x03key\x18\v \x01(\fR\x03key\x127\n" +
 	"\tdirection\x18\f \x01(\x0e2\x19.proglog_go.ReadDirectionR\tdirection\x12!\n" +
 	"\fclean_offset\x18\r \x01(\x04R\vcleanOffset\x12:\n" +
 	"\x19include_open_transactions\x18\x0e \x01(\bR\x17includeOpenTransactions\x12\"\n" +
 	"\rkey_is_prefix\x18\x0f \x01(\bR\vkeyIsPrefix\x12/\n" +
-	"\x13require_uncompacted\x18\x10 \x01(\bR\x12requireUncompactedB\a\n" +
-	"\x05startB\r\n" +
-	"\v_end_offset\"\xb8\x03\n" +
+	"\x13require_uncompacted\x18\x10 \x01(\bR\x12requireUncompacted\x12\x16\n" +
+	"\x06cursor\x18\x11 \x01(\tR\x06cursor\x12)\n" +
+	"\x10end_time_unix_us\x18\x12 \x01(\x03H\x01R\rendTimeUnixUs\x12\x1f\n" +
+	"\n" +
+	"end_cursor\x18\x13 \x01(\tH\x01R\tendCursorB\a\n" +
+	"\x05startB\x05\n" +
+	"\x03endB\r\n" +
+	"\v_end_offset\"\x8a\x04\n" +
 	"\x15ConsumeStreamResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ConsumedRecordR\arecords\x12#\n" +
 	"\rresume_offset\x18\x02 \x01(\x04R\fresumeOffset\x12%\n" +
@@ -1785,7 +2395,10 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\bfiltered\x18\a \x01(\bR\bfiltered\x12!\n" +
 	"\fclean_offset\x18\r \x01(\x04R\vcleanOffset\x12!\n" +
 	"\tpartition\x18\x0e \x01(\rH\x00R\tpartition\x88\x01\x01\x121\n" +
-	"\x12filtered_by_prefix\x18\x0f \x01(\bH\x01R\x10filteredByPrefix\x88\x01\x01B\f\n" +
+	"\x12filtered_by_prefix\x18\x0f \x01(\bH\x01R\x10filteredByPrefix\x88\x01\x01\x12\x16\n" +
+	"\x06cursor\x18\x10 \x01(\tR\x06cursor\x12\x15\n" +
+	"\x06at_end\x18\x11 \x01(\bR\x05atEnd\x12!\n" +
+	"\fstart_cursor\x18\x12 \x01(\tR\vstartCursorB\f\n" +
 	"\n" +
 	"_partitionB\x15\n" +
 	"\x13_filtered_by_prefix\"\xe9\x01\n" +
@@ -1797,17 +2410,25 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\vconsistency\x18\x05 \x01(\x0e2\x1b.proglog_go.ReadConsistencyR\vconsistency\x12\x19\n" +
 	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12\x1b\n" +
 	"\tmax_bytes\x18\b \x01(\x05R\bmaxBytesB\x0e\n" +
-	"\f_read_offset\"\xb4\x01\n" +
+	"\f_read_offset\"\xf1\x01\n" +
 	"\x11GetLatestResponse\x122\n" +
 	"\aresults\x18\x01 \x03(\v2\x18.proglog_go.LatestRecordR\aresults\x12\x1f\n" +
 	"\vread_offset\x18\x02 \x01(\x04R\n" +
 	"readOffset\x12\x19\n" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12!\n" +
-	"\tpartition\x18\x0e \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\tpartition\x18\x0e \x01(\rH\x00R\tpartition\x88\x01\x01\x12;\n" +
+	"\tsnapshots\x18\x0f \x03(\v2\x1d.proglog_go.PartitionSnapshotR\tsnapshotsB\f\n" +
 	"\n" +
-	"_partition\"B\n" +
+	"_partition\"\x8e\x01\n" +
+	"\x11PartitionSnapshot\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1f\n" +
+	"\vread_offset\x18\x03 \x01(\x04R\n" +
+	"readOffset\x12\x1f\n" +
+	"\vkey_numbers\x18\x04 \x03(\rR\n" +
+	"keyNumbers\"B\n" +
 	"\fLatestRecord\x122\n" +
-	"\x06record\x18\x01 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\"\xf3\x02\n" +
+	"\x06record\x18\x01 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\"\xc0\x03\n" +
 	"\x0fListKeysRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1d\n" +
 	"\n" +
@@ -1824,7 +2445,10 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\vread_offset\x18\n" +
 	" \x01(\x04R\n" +
 	"readOffset\x12#\n" +
-	"\rbefore_offset\x18\v \x01(\x04R\fbeforeOffset\"\xe3\x02\n" +
+	"\rbefore_offset\x18\v \x01(\x04R\fbeforeOffset\x12*\n" +
+	"\x05order\x18\f \x01(\x0e2\x14.proglog_go.KeyOrderR\x05order\x12\x1f\n" +
+	"\vstart_after\x18\r \x01(\fR\n" +
+	"startAfter\"\xfb\x02\n" +
 	"\x10ListKeysResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ConsumedRecordR\arecords\x12\x1f\n" +
 	"\vread_offset\x18\x02 \x01(\x04R\n" +
@@ -1832,12 +2456,30 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12&\n" +
 	"\x0fnext_page_token\x18\x05 \x01(\tR\rnextPageToken\x12(\n" +
 	"\rkeeps_history\x18\x06 \x01(\bH\x00R\fkeepsHistory\x88\x01\x01\x12%\n" +
-	"\x0ebefore_offsets\x18\a \x03(\x04R\rbeforeOffsets\x12!\n" +
+	"\x0ebefore_offsets\x18\a \x03(\x04R\rbeforeOffsets\x12\x16\n" +
+	"\x06cursor\x18\b \x01(\tR\x06cursor\x12!\n" +
 	"\fclean_offset\x18\r \x01(\x04R\vcleanOffset\x12!\n" +
 	"\tpartition\x18\x0e \x01(\rH\x01R\tpartition\x88\x01\x01B\x10\n" +
 	"\x0e_keeps_historyB\f\n" +
 	"\n" +
-	"_partition2\xbe\x04\n" +
+	"_partition\"\xd3\x01\n" +
+	"\x11DeleteKeysRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12\x1d\n" +
+	"\n" +
+	"key_prefix\x18\x03 \x01(\fR\tkeyPrefix\x12\x14\n" +
+	"\x05erase\x18\x04 \x01(\bR\x05erase\x12#\n" +
+	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnly\x12\x19\n" +
+	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12!\n" +
+	"\fresume_token\x18\a \x01(\tR\vresumeToken\"s\n" +
+	"\x12DeleteKeysResponse\x12\x1b\n" +
+	"\tkey_count\x18\x01 \x01(\x04R\bkeyCount\x12\x1b\n" +
+	"\tjob_count\x18\x02 \x01(\x04R\bjobCount\x12#\n" +
+	"\rkeeps_history\x18\x03 \x01(\bR\fkeepsHistory*Z\n" +
+	"\bKeyOrder\x12\x19\n" +
+	"\x15KEY_ORDER_UNSPECIFIED\x10\x00\x12\x1a\n" +
+	"\x16KEY_ORDER_NEWEST_FIRST\x10\x01\x12\x17\n" +
+	"\x13KEY_ORDER_ASCENDING\x10\x022\x90\x05\n" +
 	"\n" +
 	"LogService\x12B\n" +
 	"\aProduce\x12\x1a.proglog_go.ProduceRequest\x1a\x1b.proglog_go.ProduceResponse\x12X\n" +
@@ -1846,7 +2488,9 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\aConsume\x12\x1a.proglog_go.ConsumeRequest\x1a\x1b.proglog_go.ConsumeResponse\"\x03\x90\x02\x01\x12[\n" +
 	"\rConsumeStream\x12 .proglog_go.ConsumeStreamRequest\x1a!.proglog_go.ConsumeStreamResponse\"\x03\x90\x02\x010\x01\x12M\n" +
 	"\tGetLatest\x12\x1c.proglog_go.GetLatestRequest\x1a\x1d.proglog_go.GetLatestResponse\"\x03\x90\x02\x01\x12J\n" +
-	"\bListKeys\x12\x1b.proglog_go.ListKeysRequest\x1a\x1c.proglog_go.ListKeysResponse\"\x03\x90\x02\x01B!Z\x1fexample.com/proglog/internal/pbb\x06proto3"
+	"\bListKeys\x12\x1b.proglog_go.ListKeysRequest\x1a\x1c.proglog_go.ListKeysResponse\"\x03\x90\x02\x01\x12P\n" +
+	"\n" +
+	"DeleteKeys\x12\x1d.proglog_go.DeleteKeysRequest\x1a\x1e.proglog_go.DeleteKeysResponse\"\x03\x90\x02\x02B!Z\x1fexample.com/proglog/internal/pbb\x06proto3"
 
 var (
 	file_proglog_go_log_service_proto_rawDescOnce sync.Once
@@ -1860,77 +2504,90 @@ func file_proglog_go_log_service_proto_rawDescGZIP() []byte {
 	return file_proglog_go_log_service_proto_rawDescData
 }
 
-var file_proglog_go_log_service_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_proglog_go_log_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_proglog_go_log_service_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_proglog_go_log_service_proto_goTypes = []any{
-	(*ProduceRequest)(nil),        // 0: proglog_go.ProduceRequest
-	(*RecordOptions)(nil),         // 1: proglog_go.RecordOptions
-	(*Producer)(nil),              // 2: proglog_go.Producer
-	(*ProduceResponse)(nil),       // 3: proglog_go.ProduceResponse
-	(*DuplicateRecord)(nil),       // 4: proglog_go.DuplicateRecord
-	(*ProduceStreamRequest)(nil),  // 5: proglog_go.ProduceStreamRequest
-	(*ProduceStreamResponse)(nil), // 6: proglog_go.ProduceStreamResponse
-	(*OpenProducerRequest)(nil),   // 7: proglog_go.OpenProducerRequest
-	(*OpenProducerResponse)(nil),  // 8: proglog_go.OpenProducerResponse
-	(*ConsumeRequest)(nil),        // 9: proglog_go.ConsumeRequest
-	(*ConsumeResponse)(nil),       // 10: proglog_go.ConsumeResponse
-	(*ConsumeStreamRequest)(nil),  // 11: proglog_go.ConsumeStreamRequest
-	(*ConsumeStreamResponse)(nil), // 12: proglog_go.ConsumeStreamResponse
-	(*GetLatestRequest)(nil),      // 13: proglog_go.GetLatestRequest
-	(*GetLatestResponse)(nil),     // 14: proglog_go.GetLatestResponse
-	(*LatestRecord)(nil),          // 15: proglog_go.LatestRecord
-	(*ListKeysRequest)(nil),       // 16: proglog_go.ListKeysRequest
-	(*ListKeysResponse)(nil),      // 17: proglog_go.ListKeysResponse
-	(*Record)(nil),                // 18: proglog_go.Record
-	(*durationpb.Duration)(nil),   // 19: google.protobuf.Duration
-	(Durability)(0),               // 20: proglog_go.Durability
-	(*LeaderHint)(nil),            // 21: proglog_go.LeaderHint
-	(ReadConsistency)(0),          // 22: proglog_go.ReadConsistency
-	(ReadDirection)(0),            // 23: proglog_go.ReadDirection
-	(*ConsumedRecord)(nil),        // 24: proglog_go.ConsumedRecord
+	(KeyOrder)(0),                 // 0: proglog_go.KeyOrder
+	(*ProduceRequest)(nil),        // 1: proglog_go.ProduceRequest
+	(*ExpectedKey)(nil),           // 2: proglog_go.ExpectedKey
+	(*RecordOptions)(nil),         // 3: proglog_go.RecordOptions
+	(*Producer)(nil),              // 4: proglog_go.Producer
+	(*ProduceResponse)(nil),       // 5: proglog_go.ProduceResponse
+	(*ProducedRecord)(nil),        // 6: proglog_go.ProducedRecord
+	(*DuplicateRecord)(nil),       // 7: proglog_go.DuplicateRecord
+	(*ProduceStreamRequest)(nil),  // 8: proglog_go.ProduceStreamRequest
+	(*ProduceStreamResponse)(nil), // 9: proglog_go.ProduceStreamResponse
+	(*OpenProducerRequest)(nil),   // 10: proglog_go.OpenProducerRequest
+	(*OpenProducerResponse)(nil),  // 11: proglog_go.OpenProducerResponse
+	(*ConsumeRequest)(nil),        // 12: proglog_go.ConsumeRequest
+	(*ConsumeResponse)(nil),       // 13: proglog_go.ConsumeResponse
+	(*ConsumeStreamRequest)(nil),  // 14: proglog_go.ConsumeStreamRequest
+	(*ConsumeStreamResponse)(nil), // 15: proglog_go.ConsumeStreamResponse
+	(*GetLatestRequest)(nil),      // 16: proglog_go.GetLatestRequest
+	(*GetLatestResponse)(nil),     // 17: proglog_go.GetLatestResponse
+	(*PartitionSnapshot)(nil),     // 18: proglog_go.PartitionSnapshot
+	(*LatestRecord)(nil),          // 19: proglog_go.LatestRecord
+	(*ListKeysRequest)(nil),       // 20: proglog_go.ListKeysRequest
+	(*ListKeysResponse)(nil),      // 21: proglog_go.ListKeysResponse
+	(*DeleteKeysRequest)(nil),     // 22: proglog_go.DeleteKeysRequest
+	(*DeleteKeysResponse)(nil),    // 23: proglog_go.DeleteKeysResponse
+	(*Record)(nil),                // 24: proglog_go.Record
+	(*durationpb.Duration)(nil),   // 25: google.protobuf.Duration
+	(Durability)(0),               // 26: proglog_go.Durability
+	(*LeaderHint)(nil),            // 27: proglog_go.LeaderHint
+	(ReadConsistency)(0),          // 28: proglog_go.ReadConsistency
+	(ReadDirection)(0),            // 29: proglog_go.ReadDirection
+	(*ConsumedRecord)(nil),        // 30: proglog_go.ConsumedRecord
 }
 var file_proglog_go_log_service_proto_depIdxs = []int32{
-	18, // 0: proglog_go.ProduceRequest.records:type_name -> proglog_go.Record
-	2,  // 1: proglog_go.ProduceRequest.producer:type_name -> proglog_go.Producer
-	1,  // 2: proglog_go.ProduceRequest.record_options:type_name -> proglog_go.RecordOptions
-	19, // 3: proglog_go.RecordOptions.delay:type_name -> google.protobuf.Duration
-	20, // 4: proglog_go.ProduceResponse.durability:type_name -> proglog_go.Durability
-	21, // 5: proglog_go.ProduceResponse.leader_hint:type_name -> proglog_go.LeaderHint
-	4,  // 6: proglog_go.ProduceResponse.duplicate_records:type_name -> proglog_go.DuplicateRecord
-	0,  // 7: proglog_go.ProduceStreamRequest.batches:type_name -> proglog_go.ProduceRequest
-	3,  // 8: proglog_go.ProduceStreamResponse.acknowledgements:type_name -> proglog_go.ProduceResponse
-	22, // 9: proglog_go.ConsumeRequest.consistency:type_name -> proglog_go.ReadConsistency
-	19, // 10: proglog_go.ConsumeRequest.wait:type_name -> google.protobuf.Duration
-	23, // 11: proglog_go.ConsumeRequest.direction:type_name -> proglog_go.ReadDirection
-	24, // 12: proglog_go.ConsumeResponse.records:type_name -> proglog_go.ConsumedRecord
-	22, // 13: proglog_go.ConsumeStreamRequest.consistency:type_name -> proglog_go.ReadConsistency
-	19, // 14: proglog_go.ConsumeStreamRequest.heartbeat_interval:type_name -> google.protobuf.Duration
-	23, // 15: proglog_go.ConsumeStreamRequest.direction:type_name -> proglog_go.ReadDirection
-	24, // 16: proglog_go.ConsumeStreamResponse.records:type_name -> proglog_go.ConsumedRecord
-	19, // 17: proglog_go.ConsumeStreamResponse.heartbeat_interval:type_name -> google.protobuf.Duration
-	22, // 18: proglog_go.GetLatestRequest.consistency:type_name -> proglog_go.ReadConsistency
-	15, // 19: proglog_go.GetLatestResponse.results:type_name -> proglog_go.LatestRecord
-	24, // 20: proglog_go.LatestRecord.record:type_name -> proglog_go.ConsumedRecord
-	22, // 21: proglog_go.ListKeysRequest.consistency:type_name -> proglog_go.ReadConsistency
-	24, // 22: proglog_go.ListKeysResponse.records:type_name -> proglog_go.ConsumedRecord
-	0,  // 23: proglog_go.LogService.Produce:input_type -> proglog_go.ProduceRequest
-	5,  // 24: proglog_go.LogService.ProduceStream:input_type -> proglog_go.ProduceStreamRequest
-	7,  // 25: proglog_go.LogService.OpenProducer:input_type -> proglog_go.OpenProducerRequest
-	9,  // 26: proglog_go.LogService.Consume:input_type -> proglog_go.ConsumeRequest
-	11, // 27: proglog_go.LogService.ConsumeStream:input_type -> proglog_go.ConsumeStreamRequest
-	13, // 28: proglog_go.LogService.GetLatest:input_type -> proglog_go.GetLatestRequest
-	16, // 29: proglog_go.LogService.ListKeys:input_type -> proglog_go.ListKeysRequest
-	3,  // 30: proglog_go.LogService.Produce:output_type -> proglog_go.ProduceResponse
-	6,  // 31: proglog_go.LogService.ProduceStream:output_type -> proglog_go.ProduceStreamResponse
-	8,  // 32: proglog_go.LogService.OpenProducer:output_type -> proglog_go.OpenProducerResponse
-	10, // 33: proglog_go.LogService.Consume:output_type -> proglog_go.ConsumeResponse
-	12, // 34: proglog_go.LogService.ConsumeStream:output_type -> proglog_go.ConsumeStreamResponse
-	14, // 35: proglog_go.LogService.GetLatest:output_type -> proglog_go.GetLatestResponse
-	17, // 36: proglog_go.LogService.ListKeys:output_type -> proglog_go.ListKeysResponse
-	30, // [30:37] is the sub-list for method output_type
-	23, // [23:30] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	24, // 0: proglog_go.ProduceRequest.records:type_name -> proglog_go.Record
+	4,  // 1: proglog_go.ProduceRequest.producer:type_name -> proglog_go.Producer
+	3,  // 2: proglog_go.ProduceRequest.record_options:type_name -> proglog_go.RecordOptions
+	2,  // 3: proglog_go.ProduceRequest.expected_keys:type_name -> proglog_go.ExpectedKey
+	25, // 4: proglog_go.RecordOptions.delay:type_name -> google.protobuf.Duration
+	26, // 5: proglog_go.ProduceResponse.durability:type_name -> proglog_go.Durability
+	27, // 6: proglog_go.ProduceResponse.leader_hint:type_name -> proglog_go.LeaderHint
+	7,  // 7: proglog_go.ProduceResponse.duplicate_records:type_name -> proglog_go.DuplicateRecord
+	6,  // 8: proglog_go.ProduceResponse.records:type_name -> proglog_go.ProducedRecord
+	1,  // 9: proglog_go.ProduceStreamRequest.batches:type_name -> proglog_go.ProduceRequest
+	5,  // 10: proglog_go.ProduceStreamResponse.acknowledgements:type_name -> proglog_go.ProduceResponse
+	28, // 11: proglog_go.ConsumeRequest.consistency:type_name -> proglog_go.ReadConsistency
+	25, // 12: proglog_go.ConsumeRequest.wait:type_name -> google.protobuf.Duration
+	29, // 13: proglog_go.ConsumeRequest.direction:type_name -> proglog_go.ReadDirection
+	30, // 14: proglog_go.ConsumeResponse.records:type_name -> proglog_go.ConsumedRecord
+	28, // 15: proglog_go.ConsumeStreamRequest.consistency:type_name -> proglog_go.ReadConsistency
+	25, // 16: proglog_go.ConsumeStreamRequest.heartbeat_interval:type_name -> google.protobuf.Duration
+	29, // 17: proglog_go.ConsumeStreamRequest.direction:type_name -> proglog_go.ReadDirection
+	30, // 18: proglog_go.ConsumeStreamResponse.records:type_name -> proglog_go.ConsumedRecord
+	25, // 19: proglog_go.ConsumeStreamResponse.heartbeat_interval:type_name -> google.protobuf.Duration
+	28, // 20: proglog_go.GetLatestRequest.consistency:type_name -> proglog_go.ReadConsistency
+	19, // 21: proglog_go.GetLatestResponse.results:type_name -> proglog_go.LatestRecord
+	18, // 22: proglog_go.GetLatestResponse.snapshots:type_name -> proglog_go.PartitionSnapshot
+	30, // 23: proglog_go.LatestRecord.record:type_name -> proglog_go.ConsumedRecord
+	28, // 24: proglog_go.ListKeysRequest.consistency:type_name -> proglog_go.ReadConsistency
+	0,  // 25: proglog_go.ListKeysRequest.order:type_name -> proglog_go.KeyOrder
+	30, // 26: proglog_go.ListKeysResponse.records:type_name -> proglog_go.ConsumedRecord
+	1,  // 27: proglog_go.LogService.Produce:input_type -> proglog_go.ProduceRequest
+	8,  // 28: proglog_go.LogService.ProduceStream:input_type -> proglog_go.ProduceStreamRequest
+	10, // 29: proglog_go.LogService.OpenProducer:input_type -> proglog_go.OpenProducerRequest
+	12, // 30: proglog_go.LogService.Consume:input_type -> proglog_go.ConsumeRequest
+	14, // 31: proglog_go.LogService.ConsumeStream:input_type -> proglog_go.ConsumeStreamRequest
+	16, // 32: proglog_go.LogService.GetLatest:input_type -> proglog_go.GetLatestRequest
+	20, // 33: proglog_go.LogService.ListKeys:input_type -> proglog_go.ListKeysRequest
+	22, // 34: proglog_go.LogService.DeleteKeys:input_type -> proglog_go.DeleteKeysRequest
+	5,  // 35: proglog_go.LogService.Produce:output_type -> proglog_go.ProduceResponse
+	9,  // 36: proglog_go.LogService.ProduceStream:output_type -> proglog_go.ProduceStreamResponse
+	11, // 37: proglog_go.LogService.OpenProducer:output_type -> proglog_go.OpenProducerResponse
+	13, // 38: proglog_go.LogService.Consume:output_type -> proglog_go.ConsumeResponse
+	15, // 39: proglog_go.LogService.ConsumeStream:output_type -> proglog_go.ConsumeStreamResponse
+	17, // 40: proglog_go.LogService.GetLatest:output_type -> proglog_go.GetLatestResponse
+	21, // 41: proglog_go.LogService.ListKeys:output_type -> proglog_go.ListKeysResponse
+	23, // 42: proglog_go.LogService.DeleteKeys:output_type -> proglog_go.DeleteKeysResponse
+	35, // [35:43] is the sub-list for method output_type
+	27, // [27:35] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_log_service_proto_init() }
@@ -1940,38 +2597,44 @@ func file_proglog_go_log_service_proto_init() {
 	}
 	file_proglog_go_record_proto_init()
 	file_proglog_go_log_service_proto_msgTypes[0].OneofWrappers = []any{}
-	file_proglog_go_log_service_proto_msgTypes[1].OneofWrappers = []any{
+	file_proglog_go_log_service_proto_msgTypes[1].OneofWrappers = []any{}
+	file_proglog_go_log_service_proto_msgTypes[2].OneofWrappers = []any{
 		(*RecordOptions_Delay)(nil),
 		(*RecordOptions_NotBeforeUnixUs)(nil),
 	}
-	file_proglog_go_log_service_proto_msgTypes[3].OneofWrappers = []any{}
-	file_proglog_go_log_service_proto_msgTypes[9].OneofWrappers = []any{
+	file_proglog_go_log_service_proto_msgTypes[4].OneofWrappers = []any{}
+	file_proglog_go_log_service_proto_msgTypes[11].OneofWrappers = []any{
 		(*ConsumeRequest_Offset)(nil),
 		(*ConsumeRequest_LastRecords)(nil),
 		(*ConsumeRequest_AppendTimeUnixUs)(nil),
+		(*ConsumeRequest_EndTimeUnixUs)(nil),
+		(*ConsumeRequest_EndCursor)(nil),
 	}
-	file_proglog_go_log_service_proto_msgTypes[10].OneofWrappers = []any{}
-	file_proglog_go_log_service_proto_msgTypes[11].OneofWrappers = []any{
+	file_proglog_go_log_service_proto_msgTypes[12].OneofWrappers = []any{}
+	file_proglog_go_log_service_proto_msgTypes[13].OneofWrappers = []any{
 		(*ConsumeStreamRequest_Offset)(nil),
 		(*ConsumeStreamRequest_LastRecords)(nil),
 		(*ConsumeStreamRequest_AppendTimeUnixUs)(nil),
+		(*ConsumeStreamRequest_EndTimeUnixUs)(nil),
+		(*ConsumeStreamRequest_EndCursor)(nil),
 	}
-	file_proglog_go_log_service_proto_msgTypes[12].OneofWrappers = []any{}
-	file_proglog_go_log_service_proto_msgTypes[13].OneofWrappers = []any{}
 	file_proglog_go_log_service_proto_msgTypes[14].OneofWrappers = []any{}
-	file_proglog_go_log_service_proto_msgTypes[17].OneofWrappers = []any{}
+	file_proglog_go_log_service_proto_msgTypes[15].OneofWrappers = []any{}
+	file_proglog_go_log_service_proto_msgTypes[16].OneofWrappers = []any{}
+	file_proglog_go_log_service_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_log_service_proto_rawDesc), len(file_proglog_go_log_service_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   18,
+			NumEnums:      1,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_proglog_go_log_service_proto_goTypes,
 		DependencyIndexes: file_proglog_go_log_service_proto_depIdxs,
+		EnumInfos:         file_proglog_go_log_service_proto_enumTypes,
 		MessageInfos:      file_proglog_go_log_service_proto_msgTypes,
 	}.Build()
 	File_proglog_go_log_service_proto = out.File

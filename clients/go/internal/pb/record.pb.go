@@ -320,6 +320,7 @@ type ConsumedRecord struct {
 	Offset           uint64                 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
 	AppendTimeUnixUs int64                  `protobuf:"varint,2,opt,name=append_time_unix_us,json=appendTimeUnixUs,proto3" json:"append_time_unix_us,omitempty"`
 	Record           *Record                `protobuf:"bytes,3,opt,name=record,proto3" json:"record,omitempty"`
+	Partition        *uint32                `protobuf:"varint,6,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -373,6 +374,13 @@ func (x *ConsumedRecord) GetRecord() *Record {
 		return x.Record
 	}
 	return nil
+}
+
+func (x *ConsumedRecord) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
 }
 
 type LeaderHint struct {
@@ -455,11 +463,14 @@ const file_proglog_go_record_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1c\n" +
 	"\ais_null\x18\x03 \x01(\bH\x00R\x06isNull\x88\x01\x01B\n" +
 	"\n" +
-	"\b_is_null\"\x83\x01\n" +
+	"\b_is_null\"\xb4\x01\n" +
 	"\x0eConsumedRecord\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12-\n" +
 	"\x13append_time_unix_us\x18\x02 \x01(\x03R\x10appendTimeUnixUs\x12*\n" +
-	"\x06record\x18\x03 \x01(\v2\x12.proglog_go.RecordR\x06record\"W\n" +
+	"\x06record\x18\x03 \x01(\v2\x12.proglog_go.RecordR\x06record\x12!\n" +
+	"\tpartition\x18\x06 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partition\"W\n" +
 	"\n" +
 	"LeaderHint\x12\x1b\n" +
 	"\tserver_id\x18\x01 \x01(\tR\bserverId\x12\x18\n" +
@@ -520,6 +531,7 @@ func file_proglog_go_record_proto_init() {
 	}
 	file_proglog_go_record_proto_msgTypes[0].OneofWrappers = []any{}
 	file_proglog_go_record_proto_msgTypes[1].OneofWrappers = []any{}
+	file_proglog_go_record_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

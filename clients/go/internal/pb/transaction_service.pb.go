@@ -31,6 +31,7 @@ type CommitRequest struct {
 	Settlement              *TransactionSettlement `protobuf:"bytes,5,opt,name=settlement,proto3" json:"settlement,omitempty"`
 	RefusePartialDuplicates bool                   `protobuf:"varint,6,opt,name=refuse_partial_duplicates,json=refusePartialDuplicates,proto3" json:"refuse_partial_duplicates,omitempty"`
 	SkipDuplicates          bool                   `protobuf:"varint,7,opt,name=skip_duplicates,json=skipDuplicates,proto3" json:"skip_duplicates,omitempty"`
+	Expectations            []*KeyExpectation      `protobuf:"bytes,8,rep,name=expectations,proto3" json:"expectations,omitempty"`
 	unknownFields           protoimpl.UnknownFields
 	sizeCache               protoimpl.SizeCache
 }
@@ -114,6 +115,73 @@ func (x *CommitRequest) GetSkipDuplicates() bool {
 	return false
 }
 
+func (x *CommitRequest) GetExpectations() []*KeyExpectation {
+	if x != nil {
+		return x.Expectations
+	}
+	return nil
+}
+
+type KeyExpectation struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	TopicId       uint64                 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Keys          []*ExpectedKey         `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyExpectation) Reset() {
+	*x = KeyExpectation{}
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyExpectation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyExpectation) ProtoMessage() {}
+
+func (x *KeyExpectation) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyExpectation.ProtoReflect.Descriptor instead.
+func (*KeyExpectation) Descriptor() ([]byte, []int) {
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *KeyExpectation) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *KeyExpectation) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *KeyExpectation) GetKeys() []*ExpectedKey {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
 type TransactionAppend struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -126,7 +194,7 @@ type TransactionAppend struct {
 
 func (x *TransactionAppend) Reset() {
 	*x = TransactionAppend{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[1]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -138,7 +206,7 @@ func (x *TransactionAppend) String() string {
 func (*TransactionAppend) ProtoMessage() {}
 
 func (x *TransactionAppend) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[1]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -151,7 +219,7 @@ func (x *TransactionAppend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionAppend.ProtoReflect.Descriptor instead.
 func (*TransactionAppend) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{1}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *TransactionAppend) GetTopic() string {
@@ -194,7 +262,7 @@ type KeyCondition struct {
 
 func (x *KeyCondition) Reset() {
 	*x = KeyCondition{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[2]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -206,7 +274,7 @@ func (x *KeyCondition) String() string {
 func (*KeyCondition) ProtoMessage() {}
 
 func (x *KeyCondition) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[2]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -219,7 +287,7 @@ func (x *KeyCondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyCondition.ProtoReflect.Descriptor instead.
 func (*KeyCondition) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{2}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *KeyCondition) GetTopic() string {
@@ -262,7 +330,7 @@ type TransactionSettlement struct {
 
 func (x *TransactionSettlement) Reset() {
 	*x = TransactionSettlement{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[3]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -274,7 +342,7 @@ func (x *TransactionSettlement) String() string {
 func (*TransactionSettlement) ProtoMessage() {}
 
 func (x *TransactionSettlement) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[3]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -287,7 +355,7 @@ func (x *TransactionSettlement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionSettlement.ProtoReflect.Descriptor instead.
 func (*TransactionSettlement) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{3}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TransactionSettlement) GetTopic() string {
@@ -329,7 +397,7 @@ type SettledDelivery struct {
 
 func (x *SettledDelivery) Reset() {
 	*x = SettledDelivery{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[4]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -341,7 +409,7 @@ func (x *SettledDelivery) String() string {
 func (*SettledDelivery) ProtoMessage() {}
 
 func (x *SettledDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[4]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -354,7 +422,7 @@ func (x *SettledDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledDelivery.ProtoReflect.Descriptor instead.
 func (*SettledDelivery) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{4}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SettledDelivery) GetDeliveryId() uint64 {
@@ -389,7 +457,7 @@ type CommitResponse struct {
 
 func (x *CommitResponse) Reset() {
 	*x = CommitResponse{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[5]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -401,7 +469,7 @@ func (x *CommitResponse) String() string {
 func (*CommitResponse) ProtoMessage() {}
 
 func (x *CommitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[5]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -414,7 +482,7 @@ func (x *CommitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitResponse.ProtoReflect.Descriptor instead.
 func (*CommitResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{5}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *CommitResponse) GetRanges() []*CommittedRange {
@@ -449,7 +517,7 @@ type CommittedRecord struct {
 
 func (x *CommittedRecord) Reset() {
 	*x = CommittedRecord{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[6]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -461,7 +529,7 @@ func (x *CommittedRecord) String() string {
 func (*CommittedRecord) ProtoMessage() {}
 
 func (x *CommittedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[6]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -474,7 +542,7 @@ func (x *CommittedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedRecord.ProtoReflect.Descriptor instead.
 func (*CommittedRecord) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{6}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CommittedRecord) GetPartition() uint32 {
@@ -510,7 +578,7 @@ type CommittedRange struct {
 
 func (x *CommittedRange) Reset() {
 	*x = CommittedRange{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[7]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -522,7 +590,7 @@ func (x *CommittedRange) String() string {
 func (*CommittedRange) ProtoMessage() {}
 
 func (x *CommittedRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[7]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -535,7 +603,7 @@ func (x *CommittedRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedRange.ProtoReflect.Descriptor instead.
 func (*CommittedRange) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{7}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CommittedRange) GetTopic() string {
@@ -583,7 +651,7 @@ type OpenTransaction struct {
 
 func (x *OpenTransaction) Reset() {
 	*x = OpenTransaction{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[8]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -595,7 +663,7 @@ func (x *OpenTransaction) String() string {
 func (*OpenTransaction) ProtoMessage() {}
 
 func (x *OpenTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[8]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -608,7 +676,7 @@ func (x *OpenTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenTransaction.ProtoReflect.Descriptor instead.
 func (*OpenTransaction) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{8}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *OpenTransaction) GetTopic() string {
@@ -686,7 +754,7 @@ type TransactionList struct {
 
 func (x *TransactionList) Reset() {
 	*x = TransactionList{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[9]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -698,7 +766,7 @@ func (x *TransactionList) String() string {
 func (*TransactionList) ProtoMessage() {}
 
 func (x *TransactionList) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[9]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -711,7 +779,7 @@ func (x *TransactionList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionList.ProtoReflect.Descriptor instead.
 func (*TransactionList) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{9}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TransactionList) GetTransactions() []*OpenTransaction {
@@ -752,7 +820,7 @@ type ListTransactionsRequest struct {
 
 func (x *ListTransactionsRequest) Reset() {
 	*x = ListTransactionsRequest{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[10]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -764,7 +832,7 @@ func (x *ListTransactionsRequest) String() string {
 func (*ListTransactionsRequest) ProtoMessage() {}
 
 func (x *ListTransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[10]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -777,7 +845,7 @@ func (x *ListTransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransactionsRequest.ProtoReflect.Descriptor instead.
 func (*ListTransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{10}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListTransactionsRequest) GetTopic() string {
@@ -803,7 +871,7 @@ type ListTransactionsResponse struct {
 
 func (x *ListTransactionsResponse) Reset() {
 	*x = ListTransactionsResponse{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[11]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -815,7 +883,7 @@ func (x *ListTransactionsResponse) String() string {
 func (*ListTransactionsResponse) ProtoMessage() {}
 
 func (x *ListTransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[11]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -828,7 +896,7 @@ func (x *ListTransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransactionsResponse.ProtoReflect.Descriptor instead.
 func (*ListTransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{11}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListTransactionsResponse) GetList() *TransactionList {
@@ -847,7 +915,7 @@ type ListClusterTransactionsRequest struct {
 
 func (x *ListClusterTransactionsRequest) Reset() {
 	*x = ListClusterTransactionsRequest{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[12]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -859,7 +927,7 @@ func (x *ListClusterTransactionsRequest) String() string {
 func (*ListClusterTransactionsRequest) ProtoMessage() {}
 
 func (x *ListClusterTransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[12]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -872,7 +940,7 @@ func (x *ListClusterTransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClusterTransactionsRequest.ProtoReflect.Descriptor instead.
 func (*ListClusterTransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{12}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListClusterTransactionsRequest) GetMaxTransactions() uint32 {
@@ -891,7 +959,7 @@ type ListClusterTransactionsResponse struct {
 
 func (x *ListClusterTransactionsResponse) Reset() {
 	*x = ListClusterTransactionsResponse{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[13]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -903,7 +971,7 @@ func (x *ListClusterTransactionsResponse) String() string {
 func (*ListClusterTransactionsResponse) ProtoMessage() {}
 
 func (x *ListClusterTransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[13]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -916,7 +984,7 @@ func (x *ListClusterTransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClusterTransactionsResponse.ProtoReflect.Descriptor instead.
 func (*ListClusterTransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{13}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListClusterTransactionsResponse) GetList() *TransactionList {
@@ -936,7 +1004,7 @@ type AbortTransactionRequest struct {
 
 func (x *AbortTransactionRequest) Reset() {
 	*x = AbortTransactionRequest{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[14]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -948,7 +1016,7 @@ func (x *AbortTransactionRequest) String() string {
 func (*AbortTransactionRequest) ProtoMessage() {}
 
 func (x *AbortTransactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[14]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -961,7 +1029,7 @@ func (x *AbortTransactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortTransactionRequest.ProtoReflect.Descriptor instead.
 func (*AbortTransactionRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{14}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AbortTransactionRequest) GetTopic() string {
@@ -986,7 +1054,7 @@ type AbortTransactionResponse struct {
 
 func (x *AbortTransactionResponse) Reset() {
 	*x = AbortTransactionResponse{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[15]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -998,7 +1066,7 @@ func (x *AbortTransactionResponse) String() string {
 func (*AbortTransactionResponse) ProtoMessage() {}
 
 func (x *AbortTransactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[15]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1011,7 +1079,7 @@ func (x *AbortTransactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortTransactionResponse.ProtoReflect.Descriptor instead.
 func (*AbortTransactionResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{15}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{16}
 }
 
 type DeleteTransactionalIdRequest struct {
@@ -1023,7 +1091,7 @@ type DeleteTransactionalIdRequest struct {
 
 func (x *DeleteTransactionalIdRequest) Reset() {
 	*x = DeleteTransactionalIdRequest{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[16]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1035,7 +1103,7 @@ func (x *DeleteTransactionalIdRequest) String() string {
 func (*DeleteTransactionalIdRequest) ProtoMessage() {}
 
 func (x *DeleteTransactionalIdRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[16]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1048,7 +1116,7 @@ func (x *DeleteTransactionalIdRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTransactionalIdRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTransactionalIdRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{16}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DeleteTransactionalIdRequest) GetTransactionalId() string {
@@ -1066,7 +1134,7 @@ type DeleteTransactionalIdResponse struct {
 
 func (x *DeleteTransactionalIdResponse) Reset() {
 	*x = DeleteTransactionalIdResponse{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[17]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1078,7 +1146,7 @@ func (x *DeleteTransactionalIdResponse) String() string {
 func (*DeleteTransactionalIdResponse) ProtoMessage() {}
 
 func (x *DeleteTransactionalIdResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[17]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1091,7 +1159,7 @@ func (x *DeleteTransactionalIdResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTransactionalIdResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTransactionalIdResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{17}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{18}
 }
 
 type DeleteCoordinatorRequest struct {
@@ -1102,7 +1170,7 @@ type DeleteCoordinatorRequest struct {
 
 func (x *DeleteCoordinatorRequest) Reset() {
 	*x = DeleteCoordinatorRequest{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[18]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1114,7 +1182,7 @@ func (x *DeleteCoordinatorRequest) String() string {
 func (*DeleteCoordinatorRequest) ProtoMessage() {}
 
 func (x *DeleteCoordinatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[18]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1127,7 +1195,7 @@ func (x *DeleteCoordinatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCoordinatorRequest.ProtoReflect.Descriptor instead.
 func (*DeleteCoordinatorRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{18}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{19}
 }
 
 type DeleteCoordinatorResponse struct {
@@ -1138,7 +1206,7 @@ type DeleteCoordinatorResponse struct {
 
 func (x *DeleteCoordinatorResponse) Reset() {
 	*x = DeleteCoordinatorResponse{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[19]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1150,7 +1218,7 @@ func (x *DeleteCoordinatorResponse) String() string {
 func (*DeleteCoordinatorResponse) ProtoMessage() {}
 
 func (x *DeleteCoordinatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[19]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1163,7 +1231,7 @@ func (x *DeleteCoordinatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCoordinatorResponse.ProtoReflect.Descriptor instead.
 func (*DeleteCoordinatorResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{19}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{20}
 }
 
 var File_proglog_go_transaction_service_proto protoreflect.FileDescriptor
@@ -1171,7 +1239,7 @@ var File_proglog_go_transaction_service_proto protoreflect.FileDescriptor
 const file_proglog_go_transaction_service_proto_rawDesc = "" +
 	"\n" +
 	"$proglog_go/transaction_service.proto\x12\n" +
-	"proglog_go\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cproglog_go/log_service.proto\x1a\x17proglog_go/record.proto\"\xf2\x02\n" +
+	"proglog_go\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cproglog_go/log_service.proto\x1a\x17proglog_go/record.proto\"\xb2\x03\n" +
 	"\rCommitRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x126\n" +
 	"\tretry_age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\bretryAge\x127\n" +
@@ -1183,7 +1251,12 @@ const file_proglog_go_transaction_service_proto_rawDesc = "" +
 	"settlement\x18\x05 \x01(\v2!.proglog_go.TransactionSettlementR\n" +
 	"settlement\x12:\n" +
 	"\x19refuse_partial_duplicates\x18\x06 \x01(\bR\x17refusePartialDuplicates\x12'\n" +
-	"\x0fskip_duplicates\x18\a \x01(\bR\x0eskipDuplicates\"\xb4\x01\n" +
+	"\x0fskip_duplicates\x18\a \x01(\bR\x0eskipDuplicates\x12>\n" +
+	"\fexpectations\x18\b \x03(\v2\x1a.proglog_go.KeyExpectationR\fexpectations\"n\n" +
+	"\x0eKeyExpectation\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12+\n" +
+	"\x04keys\x18\x03 \x03(\v2\x17.proglog_go.ExpectedKeyR\x04keys\"\xb4\x01\n" +
 	"\x11TransactionAppend\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12,\n" +
 	"\arecords\x18\x02 \x03(\v2\x12.proglog_go.RecordR\arecords\x12\x19\n" +
@@ -1281,63 +1354,67 @@ func file_proglog_go_transaction_service_proto_rawDescGZIP() []byte {
 	return file_proglog_go_transaction_service_proto_rawDescData
 }
 
-var file_proglog_go_transaction_service_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_proglog_go_transaction_service_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_proglog_go_transaction_service_proto_goTypes = []any{
 	(*CommitRequest)(nil),                   // 0: proglog_go.CommitRequest
-	(*TransactionAppend)(nil),               // 1: proglog_go.TransactionAppend
-	(*KeyCondition)(nil),                    // 2: proglog_go.KeyCondition
-	(*TransactionSettlement)(nil),           // 3: proglog_go.TransactionSettlement
-	(*SettledDelivery)(nil),                 // 4: proglog_go.SettledDelivery
-	(*CommitResponse)(nil),                  // 5: proglog_go.CommitResponse
-	(*CommittedRecord)(nil),                 // 6: proglog_go.CommittedRecord
-	(*CommittedRange)(nil),                  // 7: proglog_go.CommittedRange
-	(*OpenTransaction)(nil),                 // 8: proglog_go.OpenTransaction
-	(*TransactionList)(nil),                 // 9: proglog_go.TransactionList
-	(*ListTransactionsRequest)(nil),         // 10: proglog_go.ListTransactionsRequest
-	(*ListTransactionsResponse)(nil),        // 11: proglog_go.ListTransactionsResponse
-	(*ListClusterTransactionsRequest)(nil),  // 12: proglog_go.ListClusterTransactionsRequest
-	(*ListClusterTransactionsResponse)(nil), // 13: proglog_go.ListClusterTransactionsResponse
-	(*AbortTransactionRequest)(nil),         // 14: proglog_go.AbortTransactionRequest
-	(*AbortTransactionResponse)(nil),        // 15: proglog_go.AbortTransactionResponse
-	(*DeleteTransactionalIdRequest)(nil),    // 16: proglog_go.DeleteTransactionalIdRequest
-	(*DeleteTransactionalIdResponse)(nil),   // 17: proglog_go.DeleteTransactionalIdResponse
-	(*DeleteCoordinatorRequest)(nil),        // 18: proglog_go.DeleteCoordinatorRequest
-	(*DeleteCoordinatorResponse)(nil),       // 19: proglog_go.DeleteCoordinatorResponse
-	(*durationpb.Duration)(nil),             // 20: google.protobuf.Duration
-	(*Record)(nil),                          // 21: proglog_go.Record
-	(*RecordOptions)(nil),                   // 22: proglog_go.RecordOptions
+	(*KeyExpectation)(nil),                  // 1: proglog_go.KeyExpectation
+	(*TransactionAppend)(nil),               // 2: proglog_go.TransactionAppend
+	(*KeyCondition)(nil),                    // 3: proglog_go.KeyCondition
+	(*TransactionSettlement)(nil),           // 4: proglog_go.TransactionSettlement
+	(*SettledDelivery)(nil),                 // 5: proglog_go.SettledDelivery
+	(*CommitResponse)(nil),                  // 6: proglog_go.CommitResponse
+	(*CommittedRecord)(nil),                 // 7: proglog_go.CommittedRecord
+	(*CommittedRange)(nil),                  // 8: proglog_go.CommittedRange
+	(*OpenTransaction)(nil),                 // 9: proglog_go.OpenTransaction
+	(*TransactionList)(nil),                 // 10: proglog_go.TransactionList
+	(*ListTransactionsRequest)(nil),         // 11: proglog_go.ListTransactionsRequest
+	(*ListTransactionsResponse)(nil),        // 12: proglog_go.ListTransactionsResponse
+	(*ListClusterTransactionsRequest)(nil),  // 13: proglog_go.ListClusterTransactionsRequest
+	(*ListClusterTransactionsResponse)(nil), // 14: proglog_go.ListClusterTransactionsResponse
+	(*AbortTransactionRequest)(nil),         // 15: proglog_go.AbortTransactionRequest
+	(*AbortTransactionResponse)(nil),        // 16: proglog_go.AbortTransactionResponse
+	(*DeleteTransactionalIdRequest)(nil),    // 17: proglog_go.DeleteTransactionalIdRequest
+	(*DeleteTransactionalIdResponse)(nil),   // 18: proglog_go.DeleteTransactionalIdResponse
+	(*DeleteCoordinatorRequest)(nil),        // 19: proglog_go.DeleteCoordinatorRequest
+	(*DeleteCoordinatorResponse)(nil),       // 20: proglog_go.DeleteCoordinatorResponse
+	(*durationpb.Duration)(nil),             // 21: google.protobuf.Duration
+	(*ExpectedKey)(nil),                     // 22: proglog_go.ExpectedKey
+	(*Record)(nil),                          // 23: proglog_go.Record
+	(*RecordOptions)(nil),                   // 24: proglog_go.RecordOptions
 }
 var file_proglog_go_transaction_service_proto_depIdxs = []int32{
-	20, // 0: proglog_go.CommitRequest.retry_age:type_name -> google.protobuf.Duration
-	1,  // 1: proglog_go.CommitRequest.appends:type_name -> proglog_go.TransactionAppend
-	2,  // 2: proglog_go.CommitRequest.conditions:type_name -> proglog_go.KeyCondition
-	3,  // 3: proglog_go.CommitRequest.settlement:type_name -> proglog_go.TransactionSettlement
-	21, // 4: proglog_go.TransactionAppend.records:type_name -> proglog_go.Record
-	22, // 5: proglog_go.TransactionAppend.record_options:type_name -> proglog_go.RecordOptions
-	4,  // 6: proglog_go.TransactionSettlement.deliveries:type_name -> proglog_go.SettledDelivery
-	7,  // 7: proglog_go.CommitResponse.ranges:type_name -> proglog_go.CommittedRange
-	6,  // 8: proglog_go.CommitResponse.records:type_name -> proglog_go.CommittedRecord
-	20, // 9: proglog_go.OpenTransaction.age:type_name -> google.protobuf.Duration
-	8,  // 10: proglog_go.TransactionList.transactions:type_name -> proglog_go.OpenTransaction
-	9,  // 11: proglog_go.ListTransactionsResponse.list:type_name -> proglog_go.TransactionList
-	9,  // 12: proglog_go.ListClusterTransactionsResponse.list:type_name -> proglog_go.TransactionList
-	0,  // 13: proglog_go.TransactionService.Commit:input_type -> proglog_go.CommitRequest
-	10, // 14: proglog_go.TransactionService.ListTransactions:input_type -> proglog_go.ListTransactionsRequest
-	12, // 15: proglog_go.TransactionService.ListClusterTransactions:input_type -> proglog_go.ListClusterTransactionsRequest
-	14, // 16: proglog_go.TransactionService.AbortTransaction:input_type -> proglog_go.AbortTransactionRequest
-	16, // 17: proglog_go.TransactionService.DeleteTransactionalId:input_type -> proglog_go.DeleteTransactionalIdRequest
-	18, // 18: proglog_go.TransactionService.DeleteCoordinator:input_type -> proglog_go.DeleteCoordinatorRequest
-	5,  // 19: proglog_go.TransactionService.Commit:output_type -> proglog_go.CommitResponse
-	11, // 20: proglog_go.TransactionService.ListTransactions:output_type -> proglog_go.ListTransactionsResponse
-	13, // 21: proglog_go.TransactionService.ListClusterTransactions:output_type -> proglog_go.ListClusterTransactionsResponse
-	15, // 22: proglog_go.TransactionService.AbortTransaction:output_type -> proglog_go.AbortTransactionResponse
-	17, // 23: proglog_go.TransactionService.DeleteTransactionalId:output_type -> proglog_go.DeleteTransactionalIdResponse
-	19, // 24: proglog_go.TransactionService.DeleteCoordinator:output_type -> proglog_go.DeleteCoordinatorResponse
-	19, // [19:25] is the sub-list for method output_type
-	13, // [13:19] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	21, // 0: proglog_go.CommitRequest.retry_age:type_name -> google.protobuf.Duration
+	2,  // 1: proglog_go.CommitRequest.appends:type_name -> proglog_go.TransactionAppend
+	3,  // 2: proglog_go.CommitRequest.conditions:type_name -> proglog_go.KeyCondition
+	4,  // 3: proglog_go.CommitRequest.settlement:type_name -> proglog_go.TransactionSettlement
+	1,  // 4: proglog_go.CommitRequest.expectations:type_name -> proglog_go.KeyExpectation
+	22, // 5: proglog_go.KeyExpectation.keys:type_name -> proglog_go.ExpectedKey
+	23, // 6: proglog_go.TransactionAppend.records:type_name -> proglog_go.Record
+	24, // 7: proglog_go.TransactionAppend.record_options:type_name -> proglog_go.RecordOptions
+	5,  // 8: proglog_go.TransactionSettlement.deliveries:type_name -> proglog_go.SettledDelivery
+	8,  // 9: proglog_go.CommitResponse.ranges:type_name -> proglog_go.CommittedRange
+	7,  // 10: proglog_go.CommitResponse.records:type_name -> proglog_go.CommittedRecord
+	21, // 11: proglog_go.OpenTransaction.age:type_name -> google.protobuf.Duration
+	9,  // 12: proglog_go.TransactionList.transactions:type_name -> proglog_go.OpenTransaction
+	10, // 13: proglog_go.ListTransactionsResponse.list:type_name -> proglog_go.TransactionList
+	10, // 14: proglog_go.ListClusterTransactionsResponse.list:type_name -> proglog_go.TransactionList
+	0,  // 15: proglog_go.TransactionService.Commit:input_type -> proglog_go.CommitRequest
+	11, // 16: proglog_go.TransactionService.ListTransactions:input_type -> proglog_go.ListTransactionsRequest
+	13, // 17: proglog_go.TransactionService.ListClusterTransactions:input_type -> proglog_go.ListClusterTransactionsRequest
+	15, // 18: proglog_go.TransactionService.AbortTransaction:input_type -> proglog_go.AbortTransactionRequest
+	17, // 19: proglog_go.TransactionService.DeleteTransactionalId:input_type -> proglog_go.DeleteTransactionalIdRequest
+	19, // 20: proglog_go.TransactionService.DeleteCoordinator:input_type -> proglog_go.DeleteCoordinatorRequest
+	6,  // 21: proglog_go.TransactionService.Commit:output_type -> proglog_go.CommitResponse
+	12, // 22: proglog_go.TransactionService.ListTransactions:output_type -> proglog_go.ListTransactionsResponse
+	14, // 23: proglog_go.TransactionService.ListClusterTransactions:output_type -> proglog_go.ListClusterTransactionsResponse
+	16, // 24: proglog_go.TransactionService.AbortTransaction:output_type -> proglog_go.AbortTransactionResponse
+	18, // 25: proglog_go.TransactionService.DeleteTransactionalId:output_type -> proglog_go.DeleteTransactionalIdResponse
+	20, // 26: proglog_go.TransactionService.DeleteCoordinator:output_type -> proglog_go.DeleteCoordinatorResponse
+	21, // [21:27] is the sub-list for method output_type
+	15, // [15:21] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_transaction_service_proto_init() }
@@ -1347,16 +1424,16 @@ func file_proglog_go_transaction_service_proto_init() {
 	}
 	file_proglog_go_log_service_proto_init()
 	file_proglog_go_record_proto_init()
-	file_proglog_go_transaction_service_proto_msgTypes[6].OneofWrappers = []any{}
 	file_proglog_go_transaction_service_proto_msgTypes[7].OneofWrappers = []any{}
 	file_proglog_go_transaction_service_proto_msgTypes[8].OneofWrappers = []any{}
+	file_proglog_go_transaction_service_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_transaction_service_proto_rawDesc), len(file_proglog_go_transaction_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -22,6 +22,7 @@ REASONS: Final[dict[str, tuple[str, str]]] = {
     "TOPIC_EXISTS": ("already_exists", "no"),
     "TOPIC_RESERVED": ("failed_precondition", "no"),
     "ERASURE_OFF": ("failed_precondition", "no"),
+    "DELETION_PENDING": ("unavailable", "after-backoff"),
     "ERASURE_PENDING": ("unavailable", "after-backoff"),
     "TOPIC_RESTORING": ("unavailable", "after-backoff"),
     "TOPIC_NOT_EMPTY": ("failed_precondition", "no"),
@@ -130,6 +131,7 @@ REASONS: Final[dict[str, tuple[str, str]]] = {
 # Whether the same call may succeed later.
 IS_RETRYABLE: Final = frozenset(
     {
+        "DELETION_PENDING",
         "ERASURE_PENDING",
         "TOPIC_RESTORING",
         "GROUP_MEMBERS_FULL",

@@ -114,8 +114,8 @@ export type FollowResponse = Message<"proglog.v1.FollowResponse"> & {
 
   /**
    * The subscription's next message. The first one is sent immediately, with or without
-   * records. After any interruption, resume at the last `resume_offset` received. While no
-   * records match, that offset is updated once a minute.
+   * records. After any interruption, resume at the last `cursor` received. While no
+   * records match, that cursor is updated once a minute.
    *
    * @generated from field: proglog.v1.ConsumeStreamResponse read = 4;
    */
@@ -144,7 +144,7 @@ export const FollowResponseSchema: GenMessage<FollowResponse> = /*@__PURE__*/
 export type SubscriptionEnd = Message<"proglog.v1.SubscriptionEnd"> & {
   /**
    * Error reason, as in google.rpc.ErrorInfo. Empty if the subscription reached its
-   * `end_offset`.
+   * end.
    *
    * @generated from field: string reason = 1;
    */

@@ -2,19 +2,19 @@
 // @generated from file proglog/v1/log_service.proto (package proglog.v1, syntax proto3)
 /* eslint-disable */
 
-import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
-import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
+import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
+import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Duration } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_duration } from "@bufbuild/protobuf/wkt";
 import type { ConsumedRecord, Durability, LeaderHint, ReadConsistency, ReadDirection, Record } from "./record_pb.ts";
 import { file_proglog_v1_record } from "./record_pb.ts";
-import type { Message } from "@bufbuild/protobuf";
+import type { Message, UnknownEnum } from "@bufbuild/protobuf";
 
 /**
  * Describes the file proglog/v1/log_service.proto.
  */
 export const file_proglog_v1_log_service: GenFile = /*@__PURE__*/
-  fileDesc("Chxwcm9nbG9nL3YxL2xvZ19zZXJ2aWNlLnByb3RvEgpwcm9nbG9nLnYxIvwCCg5Qcm9kdWNlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIjCgdyZWNvcmRzGAIgAygLMhIucHJvZ2xvZy52MS5SZWNvcmQSIQoUZXhwZWN0ZWRfbmV4dF9vZmZzZXQYAyABKARIAIgBARImCghwcm9kdWNlchgEIAEoCzIULnByb2dsb2cudjEuUHJvZHVjZXISGgoNZmVuY2luZ190b2tlbhgFIAEoBEgBiAEBEhAKCHRvcGljX2lkGAYgASgEEhYKDnVuY2hhbmdlZF9rZXlzGAogAygMEhwKD3VuY2hhbmdlZF9zaW5jZRgLIAEoBEgCiAEBEhUKDWZlbmNpbmdfc2NvcGUYDCABKAkSMQoOcmVjb3JkX29wdGlvbnMYDSADKAsyGS5wcm9nbG9nLnYxLlJlY29yZE9wdGlvbnNCFwoVX2V4cGVjdGVkX25leHRfb2Zmc2V0QhAKDl9mZW5jaW5nX3Rva2VuQhIKEF91bmNoYW5nZWRfc2luY2UiewoNUmVjb3JkT3B0aW9ucxINCgVpbmRleBgBIAEoDRIKCgJpZBgCIAEoCRIqCgVkZWxheRgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbkgAEhwKEm5vdF9iZWZvcmVfdW5peF91cxgEIAEoA0gAQgUKA2R1ZSI3CghQcm9kdWNlchIKCgJpZBgBIAEoCRINCgVlcG9jaBgCIAEoBBIQCghzZXF1ZW5jZRgDIAEoBCLZAgoPUHJvZHVjZVJlc3BvbnNlEhQKDGZpcnN0X29mZnNldBgBIAEoBBITCgtsYXN0X29mZnNldBgCIAEoBBIbChNhcHBlbmRfdGltZV91bml4X3VzGAMgASgDEioKCmR1cmFiaWxpdHkYBCABKA4yFi5wcm9nbG9nLnYxLkR1cmFiaWxpdHkSEQoJZHVwbGljYXRlGAUgASgIEisKC2xlYWRlcl9oaW50GAYgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50EjYKEWR1cGxpY2F0ZV9yZWNvcmRzGAcgAygLMhsucHJvZ2xvZy52MS5EdXBsaWNhdGVSZWNvcmQSFgoJcGFydGl0aW9uGAggASgNSACIAQESHgoRaGFzX2xpbWl0ZWRfZ3JvdXAYCSABKAhIAYgBAUIMCgpfcGFydGl0aW9uQhQKEl9oYXNfbGltaXRlZF9ncm91cCIwCg9EdXBsaWNhdGVSZWNvcmQSDQoFaW5kZXgYASABKA0SDgoGb2Zmc2V0GAIgASgEIkMKFFByb2R1Y2VTdHJlYW1SZXF1ZXN0EisKB2JhdGNoZXMYASADKAsyGi5wcm9nbG9nLnYxLlByb2R1Y2VSZXF1ZXN0Ik4KFVByb2R1Y2VTdHJlYW1SZXNwb25zZRI1ChBhY2tub3dsZWRnZW1lbnRzGAEgAygLMhsucHJvZ2xvZy52MS5Qcm9kdWNlUmVzcG9uc2UiOQoTT3BlblByb2R1Y2VyUmVxdWVzdBINCgV0b3BpYxgBIAEoCRITCgtwcm9kdWNlcl9pZBgCIAEoCSJRChRPcGVuUHJvZHVjZXJSZXNwb25zZRINCgVlcG9jaBgBIAEoBBIVCg1tYXhfaW5fZmxpZ2h0GAIgASgNEhMKC3Byb2R1Y2VyX2lkGAMgASgJIq4DCg5Db25zdW1lUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgZvZmZzZXQYAiABKARIABIWCgxsYXN0X3JlY29yZHMYAyABKARIABIdChNhcHBlbmRfdGltZV91bml4X3VzGAQgASgDSAASMAoLY29uc2lzdGVuY3kYBSABKA4yGy5wcm9nbG9nLnYxLlJlYWRDb25zaXN0ZW5jeRIQCgh0b3BpY19pZBgGIAEoBBITCgttYXhfcmVjb3JkcxgHIAEoBRIRCgltYXhfYnl0ZXMYCCABKAUSJwoEd2FpdBgJIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhILCgNrZXkYCyABKAwSLAoJZGlyZWN0aW9uGAwgASgOMhkucHJvZ2xvZy52MS5SZWFkRGlyZWN0aW9uEhQKDGNsZWFuX29mZnNldBgNIAEoBBIhChlpbmNsdWRlX29wZW5fdHJhbnNhY3Rpb25zGA4gASgIEhUKDWtleV9pc19wcmVmaXgYDyABKAgSGwoTcmVxdWlyZV91bmNvbXBhY3RlZBgQIAEoCEIHCgVzdGFydCKFAgoPQ29uc3VtZVJlc3BvbnNlEisKB3JlY29yZHMYASADKAsyGi5wcm9nbG9nLnYxLkNvbnN1bWVkUmVjb3JkEhUKDXJlc3VtZV9vZmZzZXQYAiABKAQSFgoOaGlnaF93YXRlcm1hcmsYAyABKAQSEAoIdG9waWNfaWQYBCABKAQSEAoIZmlsdGVyZWQYByABKAgSFAoMY2xlYW5fb2Zmc2V0GA0gASgEEhYKCXBhcnRpdGlvbhgOIAEoDUgAiAEBEh8KEmZpbHRlcmVkX2J5X3ByZWZpeBgPIAEoCEgBiAEBQgwKCl9wYXJ0aXRpb25CFQoTX2ZpbHRlcmVkX2J5X3ByZWZpeCLCAwoUQ29uc3VtZVN0cmVhbVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoGb2Zmc2V0GAIgASgESAASFgoMbGFzdF9yZWNvcmRzGAMgASgESAASHQoTYXBwZW5kX3RpbWVfdW5peF91cxgEIAEoA0gAEjAKC2NvbnNpc3RlbmN5GAUgASgOMhsucHJvZ2xvZy52MS5SZWFkQ29uc2lzdGVuY3kSEAoIdG9waWNfaWQYBiABKAQSFwoKZW5kX29mZnNldBgHIAEoBEgBiAEBEjUKEmhlYXJ0YmVhdF9pbnRlcnZhbBgIIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhILCgNrZXkYCyABKAwSLAoJZGlyZWN0aW9uGAwgASgOMhkucHJvZ2xvZy52MS5SZWFkRGlyZWN0aW9uEhQKDGNsZWFuX29mZnNldBgNIAEoBBIhChlpbmNsdWRlX29wZW5fdHJhbnNhY3Rpb25zGA4gASgIEhUKDWtleV9pc19wcmVmaXgYDyABKAgSGwoTcmVxdWlyZV91bmNvbXBhY3RlZBgQIAEoCEIHCgVzdGFydEINCgtfZW5kX29mZnNldCLCAgoVQ29uc3VtZVN0cmVhbVJlc3BvbnNlEisKB3JlY29yZHMYASADKAsyGi5wcm9nbG9nLnYxLkNvbnN1bWVkUmVjb3JkEhUKDXJlc3VtZV9vZmZzZXQYAiABKAQSFgoOaGlnaF93YXRlcm1hcmsYAyABKAQSEAoIdG9waWNfaWQYBCABKAQSNQoSaGVhcnRiZWF0X2ludGVydmFsGAUgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhAKCGZpbHRlcmVkGAcgASgIEhQKDGNsZWFuX29mZnNldBgNIAEoBBIWCglwYXJ0aXRpb24YDiABKA1IAIgBARIfChJmaWx0ZXJlZF9ieV9wcmVmaXgYDyABKAhIAYgBAUIMCgpfcGFydGl0aW9uQhUKE19maWx0ZXJlZF9ieV9wcmVmaXgisAEKEEdldExhdGVzdFJlcXVlc3QSDQoFdG9waWMYASABKAkSDAoEa2V5cxgCIAMoDBIYCgtyZWFkX29mZnNldBgDIAEoBEgAiAEBEjAKC2NvbnNpc3RlbmN5GAUgASgOMhsucHJvZ2xvZy52MS5SZWFkQ29uc2lzdGVuY3kSEAoIdG9waWNfaWQYBiABKAQSEQoJbWF4X2J5dGVzGAggASgFQg4KDF9yZWFkX29mZnNldCKLAQoRR2V0TGF0ZXN0UmVzcG9uc2USKQoHcmVzdWx0cxgBIAMoCzIYLnByb2dsb2cudjEuTGF0ZXN0UmVjb3JkEhMKC3JlYWRfb2Zmc2V0GAIgASgEEhAKCHRvcGljX2lkGAQgASgEEhYKCXBhcnRpdGlvbhgOIAEoDUgAiAEBQgwKCl9wYXJ0aXRpb24iOgoMTGF0ZXN0UmVjb3JkEioKBnJlY29yZBgBIAEoCzIaLnByb2dsb2cudjEuQ29uc3VtZWRSZWNvcmQigAIKD0xpc3RLZXlzUmVxdWVzdBINCgV0b3BpYxgBIAEoCRISCgprZXlfcHJlZml4GAIgASgMEhEKCXBhZ2Vfc2l6ZRgDIAEoBRISCgpwYWdlX3Rva2VuGAQgASgJEjAKC2NvbnNpc3RlbmN5GAUgASgOMhsucHJvZ2xvZy52MS5SZWFkQ29uc2lzdGVuY3kSEAoIdG9waWNfaWQYBiABKAQSEwoLb21pdF92YWx1ZXMYByABKAgSCwoDa2V5GAggASgMEhEKCWRlbGV0YWJsZRgJIAEoCBITCgtyZWFkX29mZnNldBgKIAEoBBIVCg1iZWZvcmVfb2Zmc2V0GAsgASgEIoECChBMaXN0S2V5c1Jlc3BvbnNlEisKB3JlY29yZHMYASADKAsyGi5wcm9nbG9nLnYxLkNvbnN1bWVkUmVjb3JkEhMKC3JlYWRfb2Zmc2V0GAIgASgEEhAKCHRvcGljX2lkGAQgASgEEhcKD25leHRfcGFnZV90b2tlbhgFIAEoCRIaCg1rZWVwc19oaXN0b3J5GAYgASgISACIAQESFgoOYmVmb3JlX29mZnNldHMYByADKAQSFAoMY2xlYW5fb2Zmc2V0GA0gASgEEhYKCXBhcnRpdGlvbhgOIAEoDUgBiAEBQhAKDl9rZWVwc19oaXN0b3J5QgwKCl9wYXJ0aXRpb24yvgQKCkxvZ1NlcnZpY2USQgoHUHJvZHVjZRIaLnByb2dsb2cudjEuUHJvZHVjZVJlcXVlc3QaGy5wcm9nbG9nLnYxLlByb2R1Y2VSZXNwb25zZRJYCg1Qcm9kdWNlU3RyZWFtEiAucHJvZ2xvZy52MS5Qcm9kdWNlU3RyZWFtUmVxdWVzdBohLnByb2dsb2cudjEuUHJvZHVjZVN0cmVhbVJlc3BvbnNlKAEwARJRCgxPcGVuUHJvZHVjZXISHy5wcm9nbG9nLnYxLk9wZW5Qcm9kdWNlclJlcXVlc3QaIC5wcm9nbG9nLnYxLk9wZW5Qcm9kdWNlclJlc3BvbnNlEkcKB0NvbnN1bWUSGi5wcm9nbG9nLnYxLkNvbnN1bWVSZXF1ZXN0GhsucHJvZ2xvZy52MS5Db25zdW1lUmVzcG9uc2UiA5ACARJbCg1Db25zdW1lU3RyZWFtEiAucHJvZ2xvZy52MS5Db25zdW1lU3RyZWFtUmVxdWVzdBohLnByb2dsb2cudjEuQ29uc3VtZVN0cmVhbVJlc3BvbnNlIgOQAgEwARJNCglHZXRMYXRlc3QSHC5wcm9nbG9nLnYxLkdldExhdGVzdFJlcXVlc3QaHS5wcm9nbG9nLnYxLkdldExhdGVzdFJlc3BvbnNlIgOQAgESSgoITGlzdEtleXMSGy5wcm9nbG9nLnYxLkxpc3RLZXlzUmVxdWVzdBocLnByb2dsb2cudjEuTGlzdEtleXNSZXNwb25zZSIDkAIBQgJQAWIGcHJvdG8z", [file_google_protobuf_duration, file_proglog_v1_record]);
+  fileDesc("Chxwcm9nbG9nL3YxL2xvZ19zZXJ2aWNlLnByb3RvEgpwcm9nbG9nLnYxIsUDCg5Qcm9kdWNlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIjCgdyZWNvcmRzGAIgAygLMhIucHJvZ2xvZy52MS5SZWNvcmQSIQoUZXhwZWN0ZWRfbmV4dF9vZmZzZXQYAyABKARIAIgBARImCghwcm9kdWNlchgEIAEoCzIULnByb2dsb2cudjEuUHJvZHVjZXISGgoNZmVuY2luZ190b2tlbhgFIAEoBEgBiAEBEhAKCHRvcGljX2lkGAYgASgEEhYKDnVuY2hhbmdlZF9rZXlzGAogAygMEhwKD3VuY2hhbmdlZF9zaW5jZRgLIAEoBEgCiAEBEhUKDWZlbmNpbmdfc2NvcGUYDCABKAkSMQoOcmVjb3JkX29wdGlvbnMYDSADKAsyGS5wcm9nbG9nLnYxLlJlY29yZE9wdGlvbnMSLgoNZXhwZWN0ZWRfa2V5cxgOIAMoCzIXLnByb2dsb2cudjEuRXhwZWN0ZWRLZXkSFwoPY29weV90b21ic3RvbmVzGA8gASgIQhcKFV9leHBlY3RlZF9uZXh0X29mZnNldEIQCg5fZmVuY2luZ190b2tlbkISChBfdW5jaGFuZ2VkX3NpbmNlIkQKC0V4cGVjdGVkS2V5EgsKA2tleRgBIAEoDBIYCgtsYXN0X29mZnNldBgCIAEoBEgAiAEBQg4KDF9sYXN0X29mZnNldCJ7Cg1SZWNvcmRPcHRpb25zEg0KBWluZGV4GAEgASgNEgoKAmlkGAIgASgJEioKBWRlbGF5GAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uSAASHAoSbm90X2JlZm9yZV91bml4X3VzGAQgASgDSABCBQoDZHVlIjcKCFByb2R1Y2VyEgoKAmlkGAEgASgJEg0KBWVwb2NoGAIgASgEEhAKCHNlcXVlbmNlGAMgASgEIoYDCg9Qcm9kdWNlUmVzcG9uc2USFAoMZmlyc3Rfb2Zmc2V0GAEgASgEEhMKC2xhc3Rfb2Zmc2V0GAIgASgEEhsKE2FwcGVuZF90aW1lX3VuaXhfdXMYAyABKAMSKgoKZHVyYWJpbGl0eRgEIAEoDjIWLnByb2dsb2cudjEuRHVyYWJpbGl0eRIRCglkdXBsaWNhdGUYBSABKAgSKwoLbGVhZGVyX2hpbnQYBiABKAsyFi5wcm9nbG9nLnYxLkxlYWRlckhpbnQSNgoRZHVwbGljYXRlX3JlY29yZHMYByADKAsyGy5wcm9nbG9nLnYxLkR1cGxpY2F0ZVJlY29yZBIWCglwYXJ0aXRpb24YCCABKA1IAIgBARIeChFoYXNfbGltaXRlZF9ncm91cBgJIAEoCEgBiAEBEisKB3JlY29yZHMYCiADKAsyGi5wcm9nbG9nLnYxLlByb2R1Y2VkUmVjb3JkQgwKCl9wYXJ0aXRpb25CFAoSX2hhc19saW1pdGVkX2dyb3VwIjMKDlByb2R1Y2VkUmVjb3JkEhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZvZmZzZXQYAiABKAQiMAoPRHVwbGljYXRlUmVjb3JkEg0KBWluZGV4GAEgASgNEg4KBm9mZnNldBgCIAEoBCJDChRQcm9kdWNlU3RyZWFtUmVxdWVzdBIrCgdiYXRjaGVzGAEgAygLMhoucHJvZ2xvZy52MS5Qcm9kdWNlUmVxdWVzdCJOChVQcm9kdWNlU3RyZWFtUmVzcG9uc2USNQoQYWNrbm93bGVkZ2VtZW50cxgBIAMoCzIbLnByb2dsb2cudjEuUHJvZHVjZVJlc3BvbnNlIjkKE09wZW5Qcm9kdWNlclJlcXVlc3QSDQoFdG9waWMYASABKAkSEwoLcHJvZHVjZXJfaWQYAiABKAkiUQoUT3BlblByb2R1Y2VyUmVzcG9uc2USDQoFZXBvY2gYASABKAQSFQoNbWF4X2luX2ZsaWdodBgCIAEoDRITCgtwcm9kdWNlcl9pZBgDIAEoCSL3AwoOQ29uc3VtZVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoGb2Zmc2V0GAIgASgESAASFgoMbGFzdF9yZWNvcmRzGAMgASgESAASHQoTYXBwZW5kX3RpbWVfdW5peF91cxgEIAEoA0gAEjAKC2NvbnNpc3RlbmN5GAUgASgOMhsucHJvZ2xvZy52MS5SZWFkQ29uc2lzdGVuY3kSEAoIdG9waWNfaWQYBiABKAQSEwoLbWF4X3JlY29yZHMYByABKAUSEQoJbWF4X2J5dGVzGAggASgFEicKBHdhaXQYCSABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SCwoDa2V5GAsgASgMEiwKCWRpcmVjdGlvbhgMIAEoDjIZLnByb2dsb2cudjEuUmVhZERpcmVjdGlvbhIUCgxjbGVhbl9vZmZzZXQYDSABKAQSIQoZaW5jbHVkZV9vcGVuX3RyYW5zYWN0aW9ucxgOIAEoCBIVCg1rZXlfaXNfcHJlZml4GA8gASgIEhsKE3JlcXVpcmVfdW5jb21wYWN0ZWQYECABKAgSDgoGY3Vyc29yGBEgASgJEhoKEGVuZF90aW1lX3VuaXhfdXMYEiABKANIARIUCgplbmRfY3Vyc29yGBMgASgJSAFCBwoFc3RhcnRCBQoDZW5kIrsCCg9Db25zdW1lUmVzcG9uc2USKwoHcmVjb3JkcxgBIAMoCzIaLnByb2dsb2cudjEuQ29uc3VtZWRSZWNvcmQSFQoNcmVzdW1lX29mZnNldBgCIAEoBBIWCg5oaWdoX3dhdGVybWFyaxgDIAEoBBIQCgh0b3BpY19pZBgEIAEoBBIQCghmaWx0ZXJlZBgHIAEoCBIUCgxjbGVhbl9vZmZzZXQYDSABKAQSFgoJcGFydGl0aW9uGA4gASgNSACIAQESHwoSZmlsdGVyZWRfYnlfcHJlZml4GA8gASgISAGIAQESDgoGY3Vyc29yGBAgASgJEg4KBmF0X2VuZBgRIAEoCBIUCgxzdGFydF9jdXJzb3IYEiABKAlCDAoKX3BhcnRpdGlvbkIVChNfZmlsdGVyZWRfYnlfcHJlZml4IosEChRDb25zdW1lU3RyZWFtUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgZvZmZzZXQYAiABKARIABIWCgxsYXN0X3JlY29yZHMYAyABKARIABIdChNhcHBlbmRfdGltZV91bml4X3VzGAQgASgDSAASMAoLY29uc2lzdGVuY3kYBSABKA4yGy5wcm9nbG9nLnYxLlJlYWRDb25zaXN0ZW5jeRIQCgh0b3BpY19pZBgGIAEoBBIXCgplbmRfb2Zmc2V0GAcgASgESAKIAQESNQoSaGVhcnRiZWF0X2ludGVydmFsGAggASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEgsKA2tleRgLIAEoDBIsCglkaXJlY3Rpb24YDCABKA4yGS5wcm9nbG9nLnYxLlJlYWREaXJlY3Rpb24SFAoMY2xlYW5fb2Zmc2V0GA0gASgEEiEKGWluY2x1ZGVfb3Blbl90cmFuc2FjdGlvbnMYDiABKAgSFQoNa2V5X2lzX3ByZWZpeBgPIAEoCBIbChNyZXF1aXJlX3VuY29tcGFjdGVkGBAgASgIEg4KBmN1cnNvchgRIAEoCRIaChBlbmRfdGltZV91bml4X3VzGBIgASgDSAESFAoKZW5kX2N1cnNvchgTIAEoCUgBQgcKBXN0YXJ0QgUKA2VuZEINCgtfZW5kX29mZnNldCL4AgoVQ29uc3VtZVN0cmVhbVJlc3BvbnNlEisKB3JlY29yZHMYASADKAsyGi5wcm9nbG9nLnYxLkNvbnN1bWVkUmVjb3JkEhUKDXJlc3VtZV9vZmZzZXQYAiABKAQSFgoOaGlnaF93YXRlcm1hcmsYAyABKAQSEAoIdG9waWNfaWQYBCABKAQSNQoSaGVhcnRiZWF0X2ludGVydmFsGAUgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhAKCGZpbHRlcmVkGAcgASgIEhQKDGNsZWFuX29mZnNldBgNIAEoBBIWCglwYXJ0aXRpb24YDiABKA1IAIgBARIfChJmaWx0ZXJlZF9ieV9wcmVmaXgYDyABKAhIAYgBARIOCgZjdXJzb3IYECABKAkSDgoGYXRfZW5kGBEgASgIEhQKDHN0YXJ0X2N1cnNvchgSIAEoCUIMCgpfcGFydGl0aW9uQhUKE19maWx0ZXJlZF9ieV9wcmVmaXgisAEKEEdldExhdGVzdFJlcXVlc3QSDQoFdG9waWMYASABKAkSDAoEa2V5cxgCIAMoDBIYCgtyZWFkX29mZnNldBgDIAEoBEgAiAEBEjAKC2NvbnNpc3RlbmN5GAUgASgOMhsucHJvZ2xvZy52MS5SZWFkQ29uc2lzdGVuY3kSEAoIdG9waWNfaWQYBiABKAQSEQoJbWF4X2J5dGVzGAggASgFQg4KDF9yZWFkX29mZnNldCK9AQoRR2V0TGF0ZXN0UmVzcG9uc2USKQoHcmVzdWx0cxgBIAMoCzIYLnByb2dsb2cudjEuTGF0ZXN0UmVjb3JkEhMKC3JlYWRfb2Zmc2V0GAIgASgEEhAKCHRvcGljX2lkGAQgASgEEhYKCXBhcnRpdGlvbhgOIAEoDUgAiAEBEjAKCXNuYXBzaG90cxgPIAMoCzIdLnByb2dsb2cudjEuUGFydGl0aW9uU25hcHNob3RCDAoKX3BhcnRpdGlvbiJiChFQYXJ0aXRpb25TbmFwc2hvdBIRCglwYXJ0aXRpb24YASABKA0SEAoIdG9waWNfaWQYAiABKAQSEwoLcmVhZF9vZmZzZXQYAyABKAQSEwoLa2V5X251bWJlcnMYBCADKA0iOgoMTGF0ZXN0UmVjb3JkEioKBnJlY29yZBgBIAEoCzIaLnByb2dsb2cudjEuQ29uc3VtZWRSZWNvcmQiugIKD0xpc3RLZXlzUmVxdWVzdBINCgV0b3BpYxgBIAEoCRISCgprZXlfcHJlZml4GAIgASgMEhEKCXBhZ2Vfc2l6ZRgDIAEoBRISCgpwYWdlX3Rva2VuGAQgASgJEjAKC2NvbnNpc3RlbmN5GAUgASgOMhsucHJvZ2xvZy52MS5SZWFkQ29uc2lzdGVuY3kSEAoIdG9waWNfaWQYBiABKAQSEwoLb21pdF92YWx1ZXMYByABKAgSCwoDa2V5GAggASgMEhEKCWRlbGV0YWJsZRgJIAEoCBITCgtyZWFkX29mZnNldBgKIAEoBBIVCg1iZWZvcmVfb2Zmc2V0GAsgASgEEiMKBW9yZGVyGAwgASgOMhQucHJvZ2xvZy52MS5LZXlPcmRlchITCgtzdGFydF9hZnRlchgNIAEoDCKRAgoQTGlzdEtleXNSZXNwb25zZRIrCgdyZWNvcmRzGAEgAygLMhoucHJvZ2xvZy52MS5Db25zdW1lZFJlY29yZBITCgtyZWFkX29mZnNldBgCIAEoBBIQCgh0b3BpY19pZBgEIAEoBBIXCg9uZXh0X3BhZ2VfdG9rZW4YBSABKAkSGgoNa2VlcHNfaGlzdG9yeRgGIAEoCEgAiAEBEhYKDmJlZm9yZV9vZmZzZXRzGAcgAygEEg4KBmN1cnNvchgIIAEoCRIUCgxjbGVhbl9vZmZzZXQYDSABKAQSFgoJcGFydGl0aW9uGA4gASgNSAGIAQFCEAoOX2tlZXBzX2hpc3RvcnlCDAoKX3BhcnRpdGlvbiKRAQoRRGVsZXRlS2V5c1JlcXVlc3QSDQoFdG9waWMYASABKAkSCwoDa2V5GAIgASgMEhIKCmtleV9wcmVmaXgYAyABKAwSDQoFZXJhc2UYBCABKAgSFQoNdmFsaWRhdGVfb25seRgFIAEoCBIQCgh0b3BpY19pZBgGIAEoBBIUCgxyZXN1bWVfdG9rZW4YByABKAkiUQoSRGVsZXRlS2V5c1Jlc3BvbnNlEhEKCWtleV9jb3VudBgBIAEoBBIRCglqb2JfY291bnQYAiABKAQSFQoNa2VlcHNfaGlzdG9yeRgDIAEoCCpaCghLZXlPcmRlchIZChVLRVlfT1JERVJfVU5TUEVDSUZJRUQQABIaChZLRVlfT1JERVJfTkVXRVNUX0ZJUlNUEAESFwoTS0VZX09SREVSX0FTQ0VORElORxACMpAFCgpMb2dTZXJ2aWNlEkIKB1Byb2R1Y2USGi5wcm9nbG9nLnYxLlByb2R1Y2VSZXF1ZXN0GhsucHJvZ2xvZy52MS5Qcm9kdWNlUmVzcG9uc2USWAoNUHJvZHVjZVN0cmVhbRIgLnByb2dsb2cudjEuUHJvZHVjZVN0cmVhbVJlcXVlc3QaIS5wcm9nbG9nLnYxLlByb2R1Y2VTdHJlYW1SZXNwb25zZSgBMAESUQoMT3BlblByb2R1Y2VyEh8ucHJvZ2xvZy52MS5PcGVuUHJvZHVjZXJSZXF1ZXN0GiAucHJvZ2xvZy52MS5PcGVuUHJvZHVjZXJSZXNwb25zZRJHCgdDb25zdW1lEhoucHJvZ2xvZy52MS5Db25zdW1lUmVxdWVzdBobLnByb2dsb2cudjEuQ29uc3VtZVJlc3BvbnNlIgOQAgESWwoNQ29uc3VtZVN0cmVhbRIgLnByb2dsb2cudjEuQ29uc3VtZVN0cmVhbVJlcXVlc3QaIS5wcm9nbG9nLnYxLkNvbnN1bWVTdHJlYW1SZXNwb25zZSIDkAIBMAESTQoJR2V0TGF0ZXN0EhwucHJvZ2xvZy52MS5HZXRMYXRlc3RSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5HZXRMYXRlc3RSZXNwb25zZSIDkAIBEkoKCExpc3RLZXlzEhsucHJvZ2xvZy52MS5MaXN0S2V5c1JlcXVlc3QaHC5wcm9nbG9nLnYxLkxpc3RLZXlzUmVzcG9uc2UiA5ACARJQCgpEZWxldGVLZXlzEh0ucHJvZ2xvZy52MS5EZWxldGVLZXlzUmVxdWVzdBoeLnByb2dsb2cudjEuRGVsZXRlS2V5c1Jlc3BvbnNlIgOQAgJCAlABYgZwcm90bzM", [file_google_protobuf_duration, file_proglog_v1_record]);
 
 /**
  * Request message for LogService.Produce.
@@ -114,6 +114,23 @@ export type ProduceRequest = Message<"proglog.v1.ProduceRequest"> & {
    * @generated from field: repeated proglog.v1.RecordOptions record_options = 13;
    */
   recordOptions: RecordOptions[];
+
+  /**
+   * Makes the append conditional: the batch is appended only if each of these keys has the
+   * given last record, however old that is. Up to 1,000 items. A batch whose records all repeat
+   * an ID is reported as a duplicate instead, so a repeated command succeeds.
+   *
+   * @generated from field: repeated proglog.v1.ExpectedKey expected_keys = 14;
+   */
+  expectedKeys: ExpectedKey[];
+
+  /**
+   * In a request that names a partition, first appends each tombstone to the other partitions
+   * that have its key. A request that names the topic always does so.
+   *
+   * @generated from field: bool copy_tombstones = 15;
+   */
+  copyTombstones: boolean;
 };
 
 /**
@@ -122,6 +139,35 @@ export type ProduceRequest = Message<"proglog.v1.ProduceRequest"> & {
  */
 export const ProduceRequestSchema: GenMessage<ProduceRequest> = /*@__PURE__*/
   messageDesc(file_proglog_v1_log_service, 0);
+
+/**
+ * ExpectedKey requires the version of a key, which is the offset of its last record.
+ *
+ * @generated from message proglog.v1.ExpectedKey
+ */
+export type ExpectedKey = Message<"proglog.v1.ExpectedKey"> & {
+  /**
+   * The key: 1 to 1,024 bytes.
+   *
+   * @generated from field: bytes key = 1;
+   */
+  key: Uint8Array;
+
+  /**
+   * Offset of the key's last record. Omit it to require that the key has no record, or that
+   * its last record is a tombstone.
+   *
+   * @generated from field: optional uint64 last_offset = 2;
+   */
+  lastOffset?: bigint | undefined;
+};
+
+/**
+ * Describes the message proglog.v1.ExpectedKey.
+ * Use `create(ExpectedKeySchema)` to create a new message.
+ */
+export const ExpectedKeySchema: GenMessage<ExpectedKey> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_log_service, 1);
 
 /**
  * RecordOptions holds the ID and the due time of one record of a batch. The server stores
@@ -179,7 +225,7 @@ export type RecordOptions = Message<"proglog.v1.RecordOptions"> & {
  * Use `create(RecordOptionsSchema)` to create a new message.
  */
 export const RecordOptionsSchema: GenMessage<RecordOptions> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_log_service, 1);
+  messageDesc(file_proglog_v1_log_service, 2);
 
 /**
  * Producer identifies one batch of an idempotent producer, so that the server can
@@ -218,7 +264,7 @@ export type Producer = Message<"proglog.v1.Producer"> & {
  * Use `create(ProducerSchema)` to create a new message.
  */
 export const ProducerSchema: GenMessage<Producer> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_log_service, 2);
+  messageDesc(file_proglog_v1_log_service, 3);
 
 /**
  * Response message for LogService.Produce. It acknowledges one batch.
@@ -293,6 +339,15 @@ export type ProduceResponse = Message<"proglog.v1.ProduceResponse"> & {
    * @generated from field: optional bool has_limited_group = 9;
    */
   hasLimitedGroup?: boolean | undefined;
+
+  /**
+   * One item for each record, in the order of the request. Set only if the records went to
+   * several partitions. `partition` is then absent, and `first_offset`, `last_offset` and
+   * `append_time_unix_us` describe only the first record.
+   *
+   * @generated from field: repeated proglog.v1.ProducedRecord records = 10;
+   */
+  records: ProducedRecord[];
 };
 
 /**
@@ -300,7 +355,35 @@ export type ProduceResponse = Message<"proglog.v1.ProduceResponse"> & {
  * Use `create(ProduceResponseSchema)` to create a new message.
  */
 export const ProduceResponseSchema: GenMessage<ProduceResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_log_service, 3);
+  messageDesc(file_proglog_v1_log_service, 4);
+
+/**
+ * ProducedRecord is the position of one record of a batch.
+ *
+ * @generated from message proglog.v1.ProducedRecord
+ */
+export type ProducedRecord = Message<"proglog.v1.ProducedRecord"> & {
+  /**
+   * The partition.
+   *
+   * @generated from field: uint32 partition = 1;
+   */
+  partition: number;
+
+  /**
+   * Offset of the record, or of the first record with its key and ID.
+   *
+   * @generated from field: uint64 offset = 2;
+   */
+  offset: bigint;
+};
+
+/**
+ * Describes the message proglog.v1.ProducedRecord.
+ * Use `create(ProducedRecordSchema)` to create a new message.
+ */
+export const ProducedRecordSchema: GenMessage<ProducedRecord> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_log_service, 5);
 
 /**
  * DuplicateRecord describes a record that was not appended because it repeats an ID.
@@ -328,7 +411,7 @@ export type DuplicateRecord = Message<"proglog.v1.DuplicateRecord"> & {
  * Use `create(DuplicateRecordSchema)` to create a new message.
  */
 export const DuplicateRecordSchema: GenMessage<DuplicateRecord> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_log_service, 4);
+  messageDesc(file_proglog_v1_log_service, 6);
 
 /**
  * Request message for LogService.ProduceStream.
@@ -351,7 +434,7 @@ export type ProduceStreamRequest = Message<"proglog.v1.ProduceStreamRequest"> & 
  * Use `create(ProduceStreamRequestSchema)` to create a new message.
  */
 export const ProduceStreamRequestSchema: GenMessage<ProduceStreamRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_log_service, 5);
+  messageDesc(file_proglog_v1_log_service, 7);
 
 /**
  * Response message for LogService.ProduceStream.
@@ -373,7 +456,7 @@ export type ProduceStreamResponse = Message<"proglog.v1.ProduceStreamResponse"> 
  * Use `create(ProduceStreamResponseSchema)` to create a new message.
  */
 export const ProduceStreamResponseSchema: GenMessage<ProduceStreamResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_log_service, 6);
+  messageDesc(file_proglog_v1_log_service, 8);
 
 /**
  * Request message for LogService.OpenProducer.
@@ -401,7 +484,7 @@ export type OpenProducerRequest = Message<"proglog.v1.OpenProducerRequest"> & {
  * Use `create(OpenProducerRequestSchema)` to create a new message.
  */
 export const OpenProducerRequestSchema: GenMessage<OpenProducerRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_log_service, 7);
+  messageDesc(file_proglog_v1_log_service, 9);
 
 /**
  * Response message for LogService.OpenProducer.
@@ -441,7 +524,7 @@ export type OpenProducerResponse = Message<"proglog.v1.OpenProducerResponse"> & 
  * Use `create(OpenProducerResponseSchema)` to create a new message.
  */
 export const OpenProducerResponseSchema: GenMessage<OpenProducerResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_log_service, 8);
+  messageDesc(file_proglog_v1_log_service, 10);
 
 /**
  * Request message for LogService.Consume.
@@ -460,7 +543,7 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
 
   /**
    * Start position. The default is the earliest retained record, or the end of the topic
-   * for a newest-first read.
+   * for a newest-first read. A `cursor` replaces it.
    *
    * @generated from oneof proglog.v1.ConsumeRequest.start
    */
@@ -478,7 +561,8 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
     /**
      * Start this many records before the end, or at the earliest record if the topic has
      * fewer. 0 starts at the end. With `key`, only records with that key are counted, and
-     * the first response can take as long as GetLatest.
+     * the first response can take as long as GetLatest. A newest-first read starts at the end
+     * instead, and returns at most this many records, unless it is 0.
      *
      * @generated from field: uint64 last_records = 3;
      */
@@ -486,8 +570,8 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
     case: "lastRecords";
   } | {
     /**
-     * Start at the first record appended at or after this time, or at the end if no such
-     * record exists.
+     * Start before the first record appended at or after this time, or at the end if no such
+     * record exists. A newest-first read therefore returns the earlier records.
      *
      * @generated from field: int64 append_time_unix_us = 4;
      */
@@ -571,8 +655,7 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
   includeOpenTransactions: boolean;
 
   /**
-   * Selects the records whose key begins with `key`, which must not be empty. The request must
-   * then name a partition if the topic has several.
+   * Selects the records whose key begins with `key`, which must not be empty.
    *
    * @generated from field: bool key_is_prefix = 15;
    */
@@ -585,6 +668,39 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
    * @generated from field: bool require_uncompacted = 16;
    */
   requireUncompacted: boolean;
+
+  /**
+   * Start at this position: the `cursor` of a response, of a list or of a library. If it is
+   * not empty, `start`, `clean_offset` and `topic_id` are ignored.
+   *
+   * @generated from field: string cursor = 17;
+   */
+  cursor: string;
+
+  /**
+   * Where the read ends. The default is the end of the topic, or its earliest retained record
+   * for a newest-first read.
+   *
+   * @generated from oneof proglog.v1.ConsumeRequest.end
+   */
+  end: {
+    /**
+     * End before the first record appended at or after this time. A newest-first read
+     * therefore returns the records of this time and later.
+     *
+     * @generated from field: int64 end_time_unix_us = 18;
+     */
+    value: bigint;
+    case: "endTimeUnixUs";
+  } | {
+    /**
+     * End at this cursor.
+     *
+     * @generated from field: string end_cursor = 19;
+     */
+    value: string;
+    case: "endCursor";
+  } | { case: undefined; value?: undefined };
 };
 
 /**
@@ -592,7 +708,7 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
  * Use `create(ConsumeRequestSchema)` to create a new message.
  */
 export const ConsumeRequestSchema: GenMessage<ConsumeRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_log_service, 9);
+  messageDesc(file_proglog_v1_log_service, 11);
 
 /**
  * Response message for LogService.Consume.
@@ -614,7 +730,8 @@ export type ConsumeResponse = Message<"proglog.v1.ConsumeResponse"> & {
 
   /**
    * Offset to read next. It is set even if the response has no records. For a newest-first
-   * read, it is 0 when no older records remain.
+   * read, it is 0 when no older records remain. In a response that covers several partitions,
+   * this field and `high_watermark` are sums, which only show the progress.
    *
    * @generated from field: uint64 resume_offset = 2;
    */
@@ -666,6 +783,30 @@ export type ConsumeResponse = Message<"proglog.v1.ConsumeResponse"> & {
    * @generated from field: optional bool filtered_by_prefix = 15;
    */
   filteredByPrefix?: boolean | undefined;
+
+  /**
+   * The position after the records, in the direction of the read. Pass it as `cursor` to
+   * continue without a gap or a repetition. It is URL-safe, stays valid when partitions are
+   * added, and is refused by a later topic of the same name.
+   *
+   * @generated from field: string cursor = 16;
+   */
+  cursor: string;
+
+  /**
+   * True if the read has reached its `end`, or no more records exist in its direction.
+   *
+   * @generated from field: bool at_end = 17;
+   */
+  atEnd: boolean;
+
+  /**
+   * For a newest-first read: the position at which this response began. An oldest-first read
+   * from there returns exactly the newer records.
+   *
+   * @generated from field: string start_cursor = 18;
+   */
+  startCursor: string;
 };
 
 /**
@@ -673,12 +814,12 @@ export type ConsumeResponse = Message<"proglog.v1.ConsumeResponse"> & {
  * Use `create(ConsumeResponseSchema)` to create a new message.
  */
 export const ConsumeResponseSchema: GenMessage<ConsumeResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_log_service, 10);
+  messageDesc(file_proglog_v1_log_service, 12);
 
 /**
  * Request message for LogService.ConsumeStream.
  *
- * Fields 1 to 6 and 11 to 15 match those of ConsumeRequest.
+ * Fields 1 to 6 and 11 to 19 match those of ConsumeRequest.
  * Planned fields: 9 and 10 (limits per message).
  *
  * @generated from message proglog.v1.ConsumeStreamRequest
@@ -795,6 +936,36 @@ export type ConsumeStreamRequest = Message<"proglog.v1.ConsumeStreamRequest"> & 
    * @generated from field: bool require_uncompacted = 16;
    */
   requireUncompacted: boolean;
+
+  /**
+   * As in ConsumeRequest.
+   *
+   * @generated from field: string cursor = 17;
+   */
+  cursor: string;
+
+  /**
+   * Where the stream closes with OK. It cannot be combined with `end_offset`.
+   *
+   * @generated from oneof proglog.v1.ConsumeStreamRequest.end
+   */
+  end: {
+    /**
+     * As in ConsumeRequest.
+     *
+     * @generated from field: int64 end_time_unix_us = 18;
+     */
+    value: bigint;
+    case: "endTimeUnixUs";
+  } | {
+    /**
+     * As in ConsumeRequest.
+     *
+     * @generated from field: string end_cursor = 19;
+     */
+    value: string;
+    case: "endCursor";
+  } | { case: undefined; value?: undefined };
 };
 
 /**
@@ -802,7 +973,7 @@ export type ConsumeStreamRequest = Message<"proglog.v1.ConsumeStreamRequest"> & 
  * Use `create(ConsumeStreamRequestSchema)` to create a new message.
  */
 export const ConsumeStreamRequestSchema: GenMessage<ConsumeStreamRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_log_service, 11);
+  messageDesc(file_proglog_v1_log_service, 13);
 
 /**
  * Response message for LogService.ConsumeStream.
@@ -877,6 +1048,28 @@ export type ConsumeStreamResponse = Message<"proglog.v1.ConsumeStreamResponse"> 
    * @generated from field: optional bool filtered_by_prefix = 15;
    */
   filteredByPrefix?: boolean | undefined;
+
+  /**
+   * As in ConsumeResponse. Set in every message.
+   *
+   * @generated from field: string cursor = 16;
+   */
+  cursor: string;
+
+  /**
+   * As in ConsumeResponse. Set in every message. A stream that has caught up for the first time
+   * says so at once.
+   *
+   * @generated from field: bool at_end = 17;
+   */
+  atEnd: boolean;
+
+  /**
+   * As in ConsumeResponse. Set in the first message.
+   *
+   * @generated from field: string start_cursor = 18;
+   */
+  startCursor: string;
 };
 
 /**
@@ -884,7 +1077,7 @@ export type ConsumeStreamResponse = Message<"proglog.v1.ConsumeStreamResponse"> 
  * Use `create(ConsumeStreamResponseSchema)` to create a new message.
  */
 export const ConsumeStreamResponseSchema: GenMessage<ConsumeStreamResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_log_service, 12);
+  messageDesc(file_proglog_v1_log_service, 14);
 
 /**
  * Request message for LogService.GetLatest.
@@ -909,7 +1102,8 @@ export type GetLatestRequest = Message<"proglog.v1.GetLatestRequest"> & {
   /**
    * If set, the topic is read as of this offset, ignoring records at or after it. This is
    * typically the `read_offset` of an earlier response. The default is the end of the
-   * topic, or its stable offset while a transaction is open.
+   * topic, or its stable offset while a transaction is open. The keys must belong to one
+   * partition.
    *
    * @generated from field: optional uint64 read_offset = 3;
    */
@@ -942,7 +1136,7 @@ export type GetLatestRequest = Message<"proglog.v1.GetLatestRequest"> & {
  * Use `create(GetLatestRequestSchema)` to create a new message.
  */
 export const GetLatestRequestSchema: GenMessage<GetLatestRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_log_service, 13);
+  messageDesc(file_proglog_v1_log_service, 15);
 
 /**
  * Response message for LogService.GetLatest.
@@ -952,7 +1146,8 @@ export const GetLatestRequestSchema: GenMessage<GetLatestRequest> = /*@__PURE__*
 export type GetLatestResponse = Message<"proglog.v1.GetLatestResponse"> & {
   /**
    * One result per key, in request order. If there are fewer results than keys, the rest
-   * did not fit in the response: request them again with the same `read_offset`.
+   * did not fit in the response: request them again. To read them from the same snapshot, pass
+   * its `read_offset`.
    *
    * @generated from field: repeated proglog.v1.LatestRecord results = 1;
    */
@@ -960,7 +1155,7 @@ export type GetLatestResponse = Message<"proglog.v1.GetLatestResponse"> & {
 
   /**
    * The snapshot that was read. Each result is the latest record of its key before this
-   * offset.
+   * offset. It is 0 if there are `snapshots`.
    *
    * @generated from field: uint64 read_offset = 2;
    */
@@ -979,6 +1174,15 @@ export type GetLatestResponse = Message<"proglog.v1.GetLatestResponse"> & {
    * @generated from field: optional uint32 partition = 14;
    */
   partition?: number | undefined;
+
+  /**
+   * Set only if the keys were read from several partitions, and so not from one snapshot: one
+   * item for each of them. In a topic that is partitioned by client, all partitions are read, and
+   * the record with the latest append time is returned.
+   *
+   * @generated from field: repeated proglog.v1.PartitionSnapshot snapshots = 15;
+   */
+  snapshots: PartitionSnapshot[];
 };
 
 /**
@@ -986,7 +1190,50 @@ export type GetLatestResponse = Message<"proglog.v1.GetLatestResponse"> & {
  * Use `create(GetLatestResponseSchema)` to create a new message.
  */
 export const GetLatestResponseSchema: GenMessage<GetLatestResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_log_service, 14);
+  messageDesc(file_proglog_v1_log_service, 16);
+
+/**
+ * PartitionSnapshot is the state of one partition that a GetLatest has read. A KeyCondition on
+ * the partition takes these values.
+ *
+ * @generated from message proglog.v1.PartitionSnapshot
+ */
+export type PartitionSnapshot = Message<"proglog.v1.PartitionSnapshot"> & {
+  /**
+   * The partition.
+   *
+   * @generated from field: uint32 partition = 1;
+   */
+  partition: number;
+
+  /**
+   * ID of the partition.
+   *
+   * @generated from field: uint64 topic_id = 2;
+   */
+  topicId: bigint;
+
+  /**
+   * The records of the partition before this offset were read.
+   *
+   * @generated from field: uint64 read_offset = 3;
+   */
+  readOffset: bigint;
+
+  /**
+   * The zero-based indexes of the keys that were looked up there. It is empty if all were.
+   *
+   * @generated from field: repeated uint32 key_numbers = 4;
+   */
+  keyNumbers: number[];
+};
+
+/**
+ * Describes the message proglog.v1.PartitionSnapshot.
+ * Use `create(PartitionSnapshotSchema)` to create a new message.
+ */
+export const PartitionSnapshotSchema: GenMessage<PartitionSnapshot> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_log_service, 17);
 
 /**
  * LatestRecord is the result of GetLatest for one key.
@@ -1007,7 +1254,7 @@ export type LatestRecord = Message<"proglog.v1.LatestRecord"> & {
  * Use `create(LatestRecordSchema)` to create a new message.
  */
 export const LatestRecordSchema: GenMessage<LatestRecord> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_log_service, 15);
+  messageDesc(file_proglog_v1_log_service, 18);
 
 /**
  * Request message for LogService.ListKeys.
@@ -1098,6 +1345,20 @@ export type ListKeysRequest = Message<"proglog.v1.ListKeysRequest"> & {
    * @generated from field: uint64 before_offset = 11;
    */
   beforeOffset: bigint;
+
+  /**
+   * Order of the keys. It must be the same for all pages.
+   *
+   * @generated from field: proglog.v1.KeyOrder order = 12;
+   */
+  order: KeyOrder;
+
+  /**
+   * In the order of the keys: lists only the keys above this one. Up to 1,024 bytes.
+   *
+   * @generated from field: bytes start_after = 13;
+   */
+  startAfter: Uint8Array;
 };
 
 /**
@@ -1105,7 +1366,7 @@ export type ListKeysRequest = Message<"proglog.v1.ListKeysRequest"> & {
  * Use `create(ListKeysRequestSchema)` to create a new message.
  */
 export const ListKeysRequestSchema: GenMessage<ListKeysRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_log_service, 16);
+  messageDesc(file_proglog_v1_log_service, 19);
 
 /**
  * Response message for LogService.ListKeys.
@@ -1114,7 +1375,7 @@ export const ListKeysRequestSchema: GenMessage<ListKeysRequest> = /*@__PURE__*/
  */
 export type ListKeysResponse = Message<"proglog.v1.ListKeysResponse"> & {
   /**
-   * The latest record of each key, in descending offset order.
+   * The latest record of each key, in the requested order.
    *
    * @generated from field: repeated proglog.v1.ConsumedRecord records = 1;
    */
@@ -1122,7 +1383,7 @@ export type ListKeysResponse = Message<"proglog.v1.ListKeysResponse"> & {
 
   /**
    * The snapshot that is listed: each record is the latest one of its key before this offset.
-   * It is the same in all pages.
+   * It is the same in all pages, and 0 in a list of several partitions.
    *
    * @generated from field: uint64 read_offset = 2;
    */
@@ -1158,7 +1419,15 @@ export type ListKeysResponse = Message<"proglog.v1.ListKeysResponse"> & {
   beforeOffsets: bigint[];
 
   /**
-   * Pass the value of the first page to the read that keeps the list current.
+   * The position as of which the keys are listed. Pass it as `cursor` to the read that keeps the
+   * list current. Every page has it.
+   *
+   * @generated from field: string cursor = 8;
+   */
+  cursor: string;
+
+  /**
+   * For a read from `read_offset`: pass the value of the first page as `clean_offset`.
    *
    * @generated from field: uint64 clean_offset = 13;
    */
@@ -1177,10 +1446,153 @@ export type ListKeysResponse = Message<"proglog.v1.ListKeysResponse"> & {
  * Use `create(ListKeysResponseSchema)` to create a new message.
  */
 export const ListKeysResponseSchema: GenMessage<ListKeysResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_log_service, 17);
+  messageDesc(file_proglog_v1_log_service, 20);
+
+/**
+ * Request message for LogService.DeleteKeys.
+ *
+ * @generated from message proglog.v1.DeleteKeysRequest
+ */
+export type DeleteKeysRequest = Message<"proglog.v1.DeleteKeysRequest"> & {
+  /**
+   * Name of the topic, or of one of its partitions.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * The key to delete: up to 1,024 bytes. Set exactly one of `key` and `key_prefix`.
+   *
+   * @generated from field: bytes key = 2;
+   */
+  key: Uint8Array;
+
+  /**
+   * Deletes all keys that begin with these bytes: up to 1,024 bytes.
+   *
+   * @generated from field: bytes key_prefix = 3;
+   */
+  keyPrefix: Uint8Array;
+
+  /**
+   * Also erases the records now, and waits until no replica has them in any file, as
+   * TopicService.EraseDeletedKeys does. It needs the permissions of that method.
+   *
+   * @generated from field: bool erase = 4;
+   */
+  erase: boolean;
+
+  /**
+   * Only counts the keys and jobs, and changes nothing.
+   *
+   * @generated from field: bool validate_only = 5;
+   */
+  validateOnly: boolean;
+
+  /**
+   * If nonzero, the request fails unless the topic has this ID.
+   *
+   * @generated from field: uint64 topic_id = 6;
+   */
+  topicId: bigint;
+
+  /**
+   * The `resumeToken` of an error, to continue that call and its counts.
+   *
+   * @generated from field: string resume_token = 7;
+   */
+  resumeToken: string;
+};
+
+/**
+ * Describes the message proglog.v1.DeleteKeysRequest.
+ * Use `create(DeleteKeysRequestSchema)` to create a new message.
+ */
+export const DeleteKeysRequestSchema: GenMessage<DeleteKeysRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_log_service, 21);
+
+/**
+ * Response message for LogService.DeleteKeys.
+ *
+ * @generated from message proglog.v1.DeleteKeysResponse
+ */
+export type DeleteKeysResponse = Message<"proglog.v1.DeleteKeysResponse"> & {
+  /**
+   * Number of keys that were deleted. A key counts once for each partition that had it.
+   *
+   * @generated from field: uint64 key_count = 1;
+   */
+  keyCount: bigint;
+
+  /**
+   * Number of unfinished jobs that were canceled.
+   *
+   * @generated from field: uint64 job_count = 2;
+   */
+  jobCount: bigint;
+
+  /**
+   * True if the earlier records of the keys stay readable, because `erase_deleted_keys` is false.
+   *
+   * @generated from field: bool keeps_history = 3;
+   */
+  keepsHistory: boolean;
+};
+
+/**
+ * Describes the message proglog.v1.DeleteKeysResponse.
+ * Use `create(DeleteKeysResponseSchema)` to create a new message.
+ */
+export const DeleteKeysResponseSchema: GenMessage<DeleteKeysResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_log_service, 22);
+
+/**
+ * KeyOrder is the order of a list of keys.
+ *
+ * @generated from enum proglog.v1.KeyOrder
+ */
+export const KeyOrder = {
+  /**
+   * Same as NEWEST_FIRST.
+   *
+   * @generated from enum value: KEY_ORDER_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED: 0,
+
+  /**
+   * The key with the most recent record comes first.
+   *
+   * @generated from enum value: KEY_ORDER_NEWEST_FIRST = 1;
+   */
+  NEWEST_FIRST: 1,
+
+  /**
+   * Ascending order of the keys' bytes.
+   *
+   * @generated from enum value: KEY_ORDER_ASCENDING = 2;
+   */
+  ASCENDING: 2,
+} as const;
+
+/**
+ * KeyOrder is the order of a list of keys.
+ *
+ * @generated from enum proglog.v1.KeyOrder
+ */
+export type KeyOrder = (typeof KeyOrder)[keyof typeof KeyOrder] | UnknownEnum;
+
+/**
+ * Describes the enum proglog.v1.KeyOrder.
+ */
+export const KeyOrderSchema: GenEnum<KeyOrder> = /*@__PURE__*/
+  enumDesc(file_proglog_v1_log_service, 0);
 
 /**
  * LogService appends records to topics and reads them back in order.
+ *
+ * A request that names a partitioned topic covers all of its partitions, and fails if one that
+ * it needs is unavailable. Only offsets, producers and fencing tokens belong to one partition.
  *
  * Browsers can use Produce, Consume and ConsumeStream. ProduceStream requires a client that
  * supports bidirectional streaming.
@@ -1206,7 +1618,12 @@ export const ListKeysResponseSchema: GenMessage<ListKeysResponse> = /*@__PURE__*
  */
 export const LogService: GenService<{
   /**
-   * Produce atomically appends a batch of records to one topic.
+   * Produce appends a batch of records to one topic.
+   *
+   * The records of one partition are appended atomically, and so is a whole batch with
+   * `expected_keys`. If only some partitions have appended their records, the call fails with
+   * `outcome: unknown`. Give the records IDs to repeat it safely. A tombstone reaches every
+   * partition that has its key, unless the request names a partition.
    *
    * It returns once the batch is committed, and the response reports the durability
    * achieved. If `producer` identifies the batch as a retry, the original response is
@@ -1219,7 +1636,8 @@ export const LogService: GenService<{
    * - INVALID_ARGUMENT (BATCH_EMPTY, BATCH_TOO_LARGE, RECORD_TOO_LARGE, RECORD_INVALID):
    *   the metadata contains the limit, and the record's index in the batch as
    *   `recordNumber`.
-   * - FAILED_PRECONDITION (OFFSET_MISMATCH)
+   * - FAILED_PRECONDITION (OFFSET_MISMATCH): for `expected_keys`, the metadata reports the
+   *   key's zero-based index as `keyNumber`, and its `lastOffset` if it has a record.
    * - FAILED_PRECONDITION (PRODUCER_UNKNOWN)
    * - FAILED_PRECONDITION (SEQUENCE_GAP)
    * - ALREADY_EXISTS (SEQUENCE_TOO_OLD)
@@ -1274,9 +1692,8 @@ export const LogService: GenService<{
   /**
    * Consume reads records from a start position. With `wait`, it is a long poll.
    *
-   * At the end of the topic, the response contains no records. With `key`, an empty
-   * response can also occur before the end: continue at `resume_offset` until it equals
-   * `high_watermark`.
+   * Repeat the request with the `cursor` of each response until `at_end` is true. A response
+   * can be empty before that. The records of several partitions are merged by append time.
    *
    * Errors:
    * - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): only a leader that has confirmed its leadership
@@ -1295,7 +1712,7 @@ export const LogService: GenService<{
    * are appended.
    *
    * The first message is sent immediately. After an error, resume at the last
-   * `resume_offset` received. A newest-first stream closes with OK after the earliest
+   * `cursor` received. A newest-first stream closes with OK after the earliest
    * retained record.
    *
    * Errors:
@@ -1311,8 +1728,8 @@ export const LogService: GenService<{
     output: typeof ConsumeStreamResponseSchema;
   },
   /**
-   * GetLatest returns the latest record of each of several keys, from one consistent
-   * snapshot of the topic. `read_offset` identifies the snapshot.
+   * GetLatest returns the latest record of each of several keys. The keys of one partition are
+   * read from one snapshot. Different partitions are read at different moments during the call.
    *
    * If the topic has never been read by key, the first calls may have to scan all of it.
    * Their progress is saved, so a call that fails with DEADLINE_EXCEEDED can be retried.
@@ -1330,12 +1747,11 @@ export const LogService: GenService<{
     output: typeof GetLatestResponseSchema;
   },
   /**
-   * ListKeys returns the latest record of each key that begins with a prefix, most recent
-   * first. Keys whose latest record is a tombstone are omitted. It lists one partition, so
-   * the request must name one if the topic has several.
+   * ListKeys returns the latest record of each key that begins with a prefix. Keys whose latest
+   * record is a tombstone are omitted.
    *
-   * All pages are read as of `read_offset`. A read of the same prefix from that offset, with
-   * the list's `clean_offset`, returns exactly the later changes. It fails with
+   * All pages are read as of `cursor`. A read of the same prefix from that cursor returns
+   * exactly the later changes. It fails with
    * DELETIONS_MISSED when retention or a trim removes the latest record of a key. A page ends
    * after about a second, and may then be short or empty: continue until `next_page_token` is
    * empty.
@@ -1350,6 +1766,26 @@ export const LogService: GenService<{
     methodKind: "unary";
     input: typeof ListKeysRequestSchema;
     output: typeof ListKeysResponseSchema;
+  },
+  /**
+   * DeleteKeys appends a tombstone for a key, or for each key with a prefix, in every partition
+   * that has it, and cancels the unfinished jobs of those keys. It needs the `delete` permission
+   * on the keys. It is not atomic, and it is safe to repeat.
+   *
+   * It works until shortly before its deadline, or for a minute if it has none.
+   *
+   * Errors:
+   * - UNAVAILABLE (DELETION_PENDING, ERASURE_PENDING): the time has run out. Repeat the request
+   *   with the metadata's `resumeToken`. The metadata also has `keyCount` and `jobCount` so far.
+   * - FAILED_PRECONDITION (ERASURE_OFF): `erase` is set, but the topic keeps the histories of
+   *   deleted keys.
+   *
+   * @generated from rpc proglog.v1.LogService.DeleteKeys
+   */
+  deleteKeys: {
+    methodKind: "unary";
+    input: typeof DeleteKeysRequestSchema;
+    output: typeof DeleteKeysResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_proglog_v1_log_service, 0);

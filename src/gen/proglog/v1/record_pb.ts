@@ -14,8 +14,8 @@
 //   `events~3`. See TopicService for partitioned topics. A topic that is deleted and created
 //   again has a different ID.
 // - Unless a field's comment gives other limits, topic names have 1 to 254 characters,
-//   group names 1 to 128, server IDs 1 to 64, addresses 1 to 259, page tokens up to 4,096
-//   and other strings up to 1,024.
+//   group names 1 to 128, server IDs 1 to 64, addresses 1 to 259, cursors and page tokens up
+//   to 65,536, and other strings up to 1,024.
 //   Lists have up to 1,000 items, and int32 values must not be negative. A value
 //   outside these limits, or an enum value that the server does not know, fails with
 //   INVALID_ARGUMENT (FIELD_INVALID). The google.rpc.BadRequest detail names the field.
@@ -36,7 +36,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/record.proto.
  */
 export const file_proglog_v1_record: GenFile = /*@__PURE__*/
-  fileDesc("Chdwcm9nbG9nL3YxL3JlY29yZC5wcm90bxIKcHJvZ2xvZy52MSK2AQoGUmVjb3JkEgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDBIjCgdoZWFkZXJzGAMgAygLMhIucHJvZ2xvZy52MS5IZWFkZXISIAoTY2xpZW50X3RpbWVfdW5peF91cxgEIAEoA0gAiAEBEhAKCGRlbGV0aW9uGAUgASgIEhQKBmVyYXNlcxikDSABKAhIAYgBAUIWChRfY2xpZW50X3RpbWVfdW5peF91c0IJCgdfZXJhc2VzIkcKBkhlYWRlchIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgMEhQKB2lzX251bGwYAyABKAhIAIgBAUIKCghfaXNfbnVsbCJhCg5Db25zdW1lZFJlY29yZBIOCgZvZmZzZXQYASABKAQSGwoTYXBwZW5kX3RpbWVfdW5peF91cxgCIAEoAxIiCgZyZWNvcmQYAyABKAsyEi5wcm9nbG9nLnYxLlJlY29yZCI+CgpMZWFkZXJIaW50EhEKCXNlcnZlcl9pZBgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEgwKBHRlcm0YAyABKAQqfAoKRHVyYWJpbGl0eRIaChZEVVJBQklMSVRZX1VOU1BFQ0lGSUVEEAASGQoVRFVSQUJJTElUWV9OT1RfU1lOQ0VEEAESGQoVRFVSQUJJTElUWV9TWU5DRURfT05FEAISHAoYRFVSQUJJTElUWV9TWU5DRURfUVVPUlVNEAMqdgoPUmVhZENvbnNpc3RlbmN5EiAKHFJFQURfQ09OU0lTVEVOQ1lfVU5TUEVDSUZJRUQQABIhCh1SRUFEX0NPTlNJU1RFTkNZX0xJTkVBUklaQUJMRRABEh4KGlJFQURfQ09OU0lTVEVOQ1lfQ09NTUlUVEVEEAIqcQoNUmVhZERpcmVjdGlvbhIeChpSRUFEX0RJUkVDVElPTl9VTlNQRUNJRklFRBAAEh8KG1JFQURfRElSRUNUSU9OX09MREVTVF9GSVJTVBABEh8KG1JFQURfRElSRUNUSU9OX05FV0VTVF9GSVJTVBACQgJQAWIGcHJvdG8z");
+  fileDesc("Chdwcm9nbG9nL3YxL3JlY29yZC5wcm90bxIKcHJvZ2xvZy52MSK2AQoGUmVjb3JkEgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDBIjCgdoZWFkZXJzGAMgAygLMhIucHJvZ2xvZy52MS5IZWFkZXISIAoTY2xpZW50X3RpbWVfdW5peF91cxgEIAEoA0gAiAEBEhAKCGRlbGV0aW9uGAUgASgIEhQKBmVyYXNlcxikDSABKAhIAYgBAUIWChRfY2xpZW50X3RpbWVfdW5peF91c0IJCgdfZXJhc2VzIkcKBkhlYWRlchIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgMEhQKB2lzX251bGwYAyABKAhIAIgBAUIKCghfaXNfbnVsbCKHAQoOQ29uc3VtZWRSZWNvcmQSDgoGb2Zmc2V0GAEgASgEEhsKE2FwcGVuZF90aW1lX3VuaXhfdXMYAiABKAMSIgoGcmVjb3JkGAMgASgLMhIucHJvZ2xvZy52MS5SZWNvcmQSFgoJcGFydGl0aW9uGAYgASgNSACIAQFCDAoKX3BhcnRpdGlvbiI+CgpMZWFkZXJIaW50EhEKCXNlcnZlcl9pZBgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEgwKBHRlcm0YAyABKAQqfAoKRHVyYWJpbGl0eRIaChZEVVJBQklMSVRZX1VOU1BFQ0lGSUVEEAASGQoVRFVSQUJJTElUWV9OT1RfU1lOQ0VEEAESGQoVRFVSQUJJTElUWV9TWU5DRURfT05FEAISHAoYRFVSQUJJTElUWV9TWU5DRURfUVVPUlVNEAMqdgoPUmVhZENvbnNpc3RlbmN5EiAKHFJFQURfQ09OU0lTVEVOQ1lfVU5TUEVDSUZJRUQQABIhCh1SRUFEX0NPTlNJU1RFTkNZX0xJTkVBUklaQUJMRRABEh4KGlJFQURfQ09OU0lTVEVOQ1lfQ09NTUlUVEVEEAIqcQoNUmVhZERpcmVjdGlvbhIeChpSRUFEX0RJUkVDVElPTl9VTlNQRUNJRklFRBAAEh8KG1JFQURfRElSRUNUSU9OX09MREVTVF9GSVJTVBABEh8KG1JFQURfRElSRUNUSU9OX05FV0VTVF9GSVJTVBACQgJQAWIGcHJvdG8z");
 
 /**
  * Record is one entry in a topic, as written by its producer.
@@ -184,6 +184,13 @@ export type ConsumedRecord = Message<"proglog.v1.ConsumedRecord"> & {
    * @generated from field: proglog.v1.Record record = 3;
    */
   record?: Record | undefined;
+
+  /**
+   * The partition to which `offset` belongs. Set only in a response that covers several.
+   *
+   * @generated from field: optional uint32 partition = 6;
+   */
+  partition?: number | undefined;
 };
 
 /**

@@ -6,7 +6,7 @@ import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegen
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Duration } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_duration } from "@bufbuild/protobuf/wkt";
-import type { RecordOptions } from "./log_service_pb.ts";
+import type { ExpectedKey, RecordOptions } from "./log_service_pb.ts";
 import { file_proglog_v1_log_service } from "./log_service_pb.ts";
 import type { Record } from "./record_pb.ts";
 import { file_proglog_v1_record } from "./record_pb.ts";
@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/transaction_service.proto.
  */
 export const file_proglog_v1_transaction_service: GenFile = /*@__PURE__*/
-  fileDesc("CiRwcm9nbG9nL3YxL3RyYW5zYWN0aW9uX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEimgIKDUNvbW1pdFJlcXVlc3QSCgoCaWQYASABKAkSLAoJcmV0cnlfYWdlGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEi4KB2FwcGVuZHMYAyADKAsyHS5wcm9nbG9nLnYxLlRyYW5zYWN0aW9uQXBwZW5kEiwKCmNvbmRpdGlvbnMYBCADKAsyGC5wcm9nbG9nLnYxLktleUNvbmRpdGlvbhI1CgpzZXR0bGVtZW50GAUgASgLMiEucHJvZ2xvZy52MS5UcmFuc2FjdGlvblNldHRsZW1lbnQSIQoZcmVmdXNlX3BhcnRpYWxfZHVwbGljYXRlcxgGIAEoCBIXCg9za2lwX2R1cGxpY2F0ZXMYByABKAgijAEKEVRyYW5zYWN0aW9uQXBwZW5kEg0KBXRvcGljGAEgASgJEiMKB3JlY29yZHMYAiADKAsyEi5wcm9nbG9nLnYxLlJlY29yZBIQCgh0b3BpY19pZBgDIAEoBBIxCg5yZWNvcmRfb3B0aW9ucxgEIAMoCzIZLnByb2dsb2cudjEuUmVjb3JkT3B0aW9ucyJWCgxLZXlDb25kaXRpb24SDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDAoEa2V5cxgDIAMoDBIXCg91bmNoYW5nZWRfc2luY2UYBCABKAQieAoVVHJhbnNhY3Rpb25TZXR0bGVtZW50Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEg0KBWdyb3VwGAMgASgJEi8KCmRlbGl2ZXJpZXMYBCADKAsyGy5wcm9nbG9nLnYxLlNldHRsZWREZWxpdmVyeSJQCg9TZXR0bGVkRGVsaXZlcnkSEwoLZGVsaXZlcnlfaWQYASABKAQSDwoHb2Zmc2V0cxgCIAMoBBIXCg9lYXJsaWVyX29mZnNldHMYAyADKAQifQoOQ29tbWl0UmVzcG9uc2USKgoGcmFuZ2VzGAEgAygLMhoucHJvZ2xvZy52MS5Db21taXR0ZWRSYW5nZRIRCglkdXBsaWNhdGUYAiABKAgSLAoHcmVjb3JkcxgDIAMoCzIbLnByb2dsb2cudjEuQ29tbWl0dGVkUmVjb3JkIloKD0NvbW1pdHRlZFJlY29yZBIWCglwYXJ0aXRpb24YASABKA1IAIgBARIOCgZvZmZzZXQYAiABKAQSEQoJZHVwbGljYXRlGAMgASgIQgwKCl9wYXJ0aXRpb24icAoOQ29tbWl0dGVkUmFuZ2USDQoFdG9waWMYASABKAkSFgoJcGFydGl0aW9uGAIgASgNSACIAQESFAoMZmlyc3Rfb2Zmc2V0GAMgASgEEhMKC2xhc3Rfb2Zmc2V0GAQgASgEQgwKCl9wYXJ0aXRpb24isAIKD09wZW5UcmFuc2FjdGlvbhINCgV0b3BpYxgBIAEoCRITCgt0cmFuc2FjdGlvbhgCIAEoCRIOCgZuYXRpdmUYAyABKAgSEgoFb3duZXIYBCABKAlIAIgBARIdChB0cmFuc2FjdGlvbmFsX2lkGAUgASgJSAGIAQESGAoLY29vcmRpbmF0b3IYBiABKAlIAogBARImCgNhZ2UYByABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SGQoMZmlyc3Rfb2Zmc2V0GAggASgESAOIAQESGQoRaGVsZF9iYWNrX3JlY29yZHMYCSABKARCCAoGX293bmVyQhMKEV90cmFuc2FjdGlvbmFsX2lkQg4KDF9jb29yZGluYXRvckIPCg1fZmlyc3Rfb2Zmc2V0Ip8BCg9UcmFuc2FjdGlvbkxpc3QSMQoMdHJhbnNhY3Rpb25zGAEgAygLMhsucHJvZ2xvZy52MS5PcGVuVHJhbnNhY3Rpb24SHAoUb21pdHRlZF90cmFuc2FjdGlvbnMYAiABKA0SHwoXdW5rbm93bl9wYXJ0aXRpb25fY291bnQYAyABKA0SGgoSdW5rbm93bl9wYXJ0aXRpb25zGAQgAygJIkIKF0xpc3RUcmFuc2FjdGlvbnNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhgKEG1heF90cmFuc2FjdGlvbnMYAiABKA0iRQoYTGlzdFRyYW5zYWN0aW9uc1Jlc3BvbnNlEikKBGxpc3QYASABKAsyGy5wcm9nbG9nLnYxLlRyYW5zYWN0aW9uTGlzdCI6Ch5MaXN0Q2x1c3RlclRyYW5zYWN0aW9uc1JlcXVlc3QSGAoQbWF4X3RyYW5zYWN0aW9ucxgBIAEoDSJMCh9MaXN0Q2x1c3RlclRyYW5zYWN0aW9uc1Jlc3BvbnNlEikKBGxpc3QYASABKAsyGy5wcm9nbG9nLnYxLlRyYW5zYWN0aW9uTGlzdCI9ChdBYm9ydFRyYW5zYWN0aW9uUmVxdWVzdBINCgV0b3BpYxgBIAEoCRITCgt0cmFuc2FjdGlvbhgCIAEoCSIaChhBYm9ydFRyYW5zYWN0aW9uUmVzcG9uc2UiOAocRGVsZXRlVHJhbnNhY3Rpb25hbElkUmVxdWVzdBIYChB0cmFuc2FjdGlvbmFsX2lkGAEgASgJIh8KHURlbGV0ZVRyYW5zYWN0aW9uYWxJZFJlc3BvbnNlIhoKGERlbGV0ZUNvb3JkaW5hdG9yUmVxdWVzdCIbChlEZWxldGVDb29yZGluYXRvclJlc3BvbnNlMuYEChJUcmFuc2FjdGlvblNlcnZpY2USRAoGQ29tbWl0EhkucHJvZ2xvZy52MS5Db21taXRSZXF1ZXN0GhoucHJvZ2xvZy52MS5Db21taXRSZXNwb25zZSIDkAICEmIKEExpc3RUcmFuc2FjdGlvbnMSIy5wcm9nbG9nLnYxLkxpc3RUcmFuc2FjdGlvbnNSZXF1ZXN0GiQucHJvZ2xvZy52MS5MaXN0VHJhbnNhY3Rpb25zUmVzcG9uc2UiA5ACARJ3ChdMaXN0Q2x1c3RlclRyYW5zYWN0aW9ucxIqLnByb2dsb2cudjEuTGlzdENsdXN0ZXJUcmFuc2FjdGlvbnNSZXF1ZXN0GisucHJvZ2xvZy52MS5MaXN0Q2x1c3RlclRyYW5zYWN0aW9uc1Jlc3BvbnNlIgOQAgESXQoQQWJvcnRUcmFuc2FjdGlvbhIjLnByb2dsb2cudjEuQWJvcnRUcmFuc2FjdGlvblJlcXVlc3QaJC5wcm9nbG9nLnYxLkFib3J0VHJhbnNhY3Rpb25SZXNwb25zZRJsChVEZWxldGVUcmFuc2FjdGlvbmFsSWQSKC5wcm9nbG9nLnYxLkRlbGV0ZVRyYW5zYWN0aW9uYWxJZFJlcXVlc3QaKS5wcm9nbG9nLnYxLkRlbGV0ZVRyYW5zYWN0aW9uYWxJZFJlc3BvbnNlEmAKEURlbGV0ZUNvb3JkaW5hdG9yEiQucHJvZ2xvZy52MS5EZWxldGVDb29yZGluYXRvclJlcXVlc3QaJS5wcm9nbG9nLnYxLkRlbGV0ZUNvb3JkaW5hdG9yUmVzcG9uc2VCAlABYgZwcm90bzM", [file_google_protobuf_duration, file_proglog_v1_log_service, file_proglog_v1_record]);
+  fileDesc("CiRwcm9nbG9nL3YxL3RyYW5zYWN0aW9uX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEizAIKDUNvbW1pdFJlcXVlc3QSCgoCaWQYASABKAkSLAoJcmV0cnlfYWdlGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEi4KB2FwcGVuZHMYAyADKAsyHS5wcm9nbG9nLnYxLlRyYW5zYWN0aW9uQXBwZW5kEiwKCmNvbmRpdGlvbnMYBCADKAsyGC5wcm9nbG9nLnYxLktleUNvbmRpdGlvbhI1CgpzZXR0bGVtZW50GAUgASgLMiEucHJvZ2xvZy52MS5UcmFuc2FjdGlvblNldHRsZW1lbnQSIQoZcmVmdXNlX3BhcnRpYWxfZHVwbGljYXRlcxgGIAEoCBIXCg9za2lwX2R1cGxpY2F0ZXMYByABKAgSMAoMZXhwZWN0YXRpb25zGAggAygLMhoucHJvZ2xvZy52MS5LZXlFeHBlY3RhdGlvbiJYCg5LZXlFeHBlY3RhdGlvbhINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIlCgRrZXlzGAMgAygLMhcucHJvZ2xvZy52MS5FeHBlY3RlZEtleSKMAQoRVHJhbnNhY3Rpb25BcHBlbmQSDQoFdG9waWMYASABKAkSIwoHcmVjb3JkcxgCIAMoCzISLnByb2dsb2cudjEuUmVjb3JkEhAKCHRvcGljX2lkGAMgASgEEjEKDnJlY29yZF9vcHRpb25zGAQgAygLMhkucHJvZ2xvZy52MS5SZWNvcmRPcHRpb25zIlYKDEtleUNvbmRpdGlvbhINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIMCgRrZXlzGAMgAygMEhcKD3VuY2hhbmdlZF9zaW5jZRgEIAEoBCJ4ChVUcmFuc2FjdGlvblNldHRsZW1lbnQSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDQoFZ3JvdXAYAyABKAkSLwoKZGVsaXZlcmllcxgEIAMoCzIbLnByb2dsb2cudjEuU2V0dGxlZERlbGl2ZXJ5IlAKD1NldHRsZWREZWxpdmVyeRITCgtkZWxpdmVyeV9pZBgBIAEoBBIPCgdvZmZzZXRzGAIgAygEEhcKD2VhcmxpZXJfb2Zmc2V0cxgDIAMoBCJ9Cg5Db21taXRSZXNwb25zZRIqCgZyYW5nZXMYASADKAsyGi5wcm9nbG9nLnYxLkNvbW1pdHRlZFJhbmdlEhEKCWR1cGxpY2F0ZRgCIAEoCBIsCgdyZWNvcmRzGAMgAygLMhsucHJvZ2xvZy52MS5Db21taXR0ZWRSZWNvcmQiWgoPQ29tbWl0dGVkUmVjb3JkEhYKCXBhcnRpdGlvbhgBIAEoDUgAiAEBEg4KBm9mZnNldBgCIAEoBBIRCglkdXBsaWNhdGUYAyABKAhCDAoKX3BhcnRpdGlvbiJwCg5Db21taXR0ZWRSYW5nZRINCgV0b3BpYxgBIAEoCRIWCglwYXJ0aXRpb24YAiABKA1IAIgBARIUCgxmaXJzdF9vZmZzZXQYAyABKAQSEwoLbGFzdF9vZmZzZXQYBCABKARCDAoKX3BhcnRpdGlvbiKwAgoPT3BlblRyYW5zYWN0aW9uEg0KBXRvcGljGAEgASgJEhMKC3RyYW5zYWN0aW9uGAIgASgJEg4KBm5hdGl2ZRgDIAEoCBISCgVvd25lchgEIAEoCUgAiAEBEh0KEHRyYW5zYWN0aW9uYWxfaWQYBSABKAlIAYgBARIYCgtjb29yZGluYXRvchgGIAEoCUgCiAEBEiYKA2FnZRgHIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIZCgxmaXJzdF9vZmZzZXQYCCABKARIA4gBARIZChFoZWxkX2JhY2tfcmVjb3JkcxgJIAEoBEIICgZfb3duZXJCEwoRX3RyYW5zYWN0aW9uYWxfaWRCDgoMX2Nvb3JkaW5hdG9yQg8KDV9maXJzdF9vZmZzZXQinwEKD1RyYW5zYWN0aW9uTGlzdBIxCgx0cmFuc2FjdGlvbnMYASADKAsyGy5wcm9nbG9nLnYxLk9wZW5UcmFuc2FjdGlvbhIcChRvbWl0dGVkX3RyYW5zYWN0aW9ucxgCIAEoDRIfChd1bmtub3duX3BhcnRpdGlvbl9jb3VudBgDIAEoDRIaChJ1bmtub3duX3BhcnRpdGlvbnMYBCADKAkiQgoXTGlzdFRyYW5zYWN0aW9uc1JlcXVlc3QSDQoFdG9waWMYASABKAkSGAoQbWF4X3RyYW5zYWN0aW9ucxgCIAEoDSJFChhMaXN0VHJhbnNhY3Rpb25zUmVzcG9uc2USKQoEbGlzdBgBIAEoCzIbLnByb2dsb2cudjEuVHJhbnNhY3Rpb25MaXN0IjoKHkxpc3RDbHVzdGVyVHJhbnNhY3Rpb25zUmVxdWVzdBIYChBtYXhfdHJhbnNhY3Rpb25zGAEgASgNIkwKH0xpc3RDbHVzdGVyVHJhbnNhY3Rpb25zUmVzcG9uc2USKQoEbGlzdBgBIAEoCzIbLnByb2dsb2cudjEuVHJhbnNhY3Rpb25MaXN0Ij0KF0Fib3J0VHJhbnNhY3Rpb25SZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhMKC3RyYW5zYWN0aW9uGAIgASgJIhoKGEFib3J0VHJhbnNhY3Rpb25SZXNwb25zZSI4ChxEZWxldGVUcmFuc2FjdGlvbmFsSWRSZXF1ZXN0EhgKEHRyYW5zYWN0aW9uYWxfaWQYASABKAkiHwodRGVsZXRlVHJhbnNhY3Rpb25hbElkUmVzcG9uc2UiGgoYRGVsZXRlQ29vcmRpbmF0b3JSZXF1ZXN0IhsKGURlbGV0ZUNvb3JkaW5hdG9yUmVzcG9uc2Uy5gQKElRyYW5zYWN0aW9uU2VydmljZRJECgZDb21taXQSGS5wcm9nbG9nLnYxLkNvbW1pdFJlcXVlc3QaGi5wcm9nbG9nLnYxLkNvbW1pdFJlc3BvbnNlIgOQAgISYgoQTGlzdFRyYW5zYWN0aW9ucxIjLnByb2dsb2cudjEuTGlzdFRyYW5zYWN0aW9uc1JlcXVlc3QaJC5wcm9nbG9nLnYxLkxpc3RUcmFuc2FjdGlvbnNSZXNwb25zZSIDkAIBEncKF0xpc3RDbHVzdGVyVHJhbnNhY3Rpb25zEioucHJvZ2xvZy52MS5MaXN0Q2x1c3RlclRyYW5zYWN0aW9uc1JlcXVlc3QaKy5wcm9nbG9nLnYxLkxpc3RDbHVzdGVyVHJhbnNhY3Rpb25zUmVzcG9uc2UiA5ACARJdChBBYm9ydFRyYW5zYWN0aW9uEiMucHJvZ2xvZy52MS5BYm9ydFRyYW5zYWN0aW9uUmVxdWVzdBokLnByb2dsb2cudjEuQWJvcnRUcmFuc2FjdGlvblJlc3BvbnNlEmwKFURlbGV0ZVRyYW5zYWN0aW9uYWxJZBIoLnByb2dsb2cudjEuRGVsZXRlVHJhbnNhY3Rpb25hbElkUmVxdWVzdBopLnByb2dsb2cudjEuRGVsZXRlVHJhbnNhY3Rpb25hbElkUmVzcG9uc2USYAoRRGVsZXRlQ29vcmRpbmF0b3ISJC5wcm9nbG9nLnYxLkRlbGV0ZUNvb3JkaW5hdG9yUmVxdWVzdBolLnByb2dsb2cudjEuRGVsZXRlQ29vcmRpbmF0b3JSZXNwb25zZUICUAFiBnByb3RvMw", [file_google_protobuf_duration, file_proglog_v1_log_service, file_proglog_v1_record]);
 
 /**
  * A transaction. It may use up to 256 partitions.
@@ -77,6 +77,15 @@ export type CommitRequest = Message<"proglog.v1.CommitRequest"> & {
    * @generated from field: bool skip_duplicates = 7;
    */
   skipDuplicates: boolean;
+
+  /**
+   * Keys that must have a given last record: up to 1,000 keys in all items together. The
+   * transaction fails with OFFSET_MISMATCH otherwise, unless all of its records repeat an ID.
+   * The metadata has `topic`, and `keyNumber` and `lastOffset` as in Produce.
+   *
+   * @generated from field: repeated proglog.v1.KeyExpectation expectations = 8;
+   */
+  expectations: KeyExpectation[];
 };
 
 /**
@@ -85,6 +94,41 @@ export type CommitRequest = Message<"proglog.v1.CommitRequest"> & {
  */
 export const CommitRequestSchema: GenMessage<CommitRequest> = /*@__PURE__*/
   messageDesc(file_proglog_v1_transaction_service, 0);
+
+/**
+ * The expected versions of keys of one topic. The caller needs the permissions of a KeyCondition.
+ *
+ * @generated from message proglog.v1.KeyExpectation
+ */
+export type KeyExpectation = Message<"proglog.v1.KeyExpectation"> & {
+  /**
+   * Name of the topic or partition.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * If nonzero, the request fails unless the topic has this ID.
+   *
+   * @generated from field: uint64 topic_id = 2;
+   */
+  topicId: bigint;
+
+  /**
+   * 1 to 1,000 keys, of any partitions.
+   *
+   * @generated from field: repeated proglog.v1.ExpectedKey keys = 3;
+   */
+  keys: ExpectedKey[];
+};
+
+/**
+ * Describes the message proglog.v1.KeyExpectation.
+ * Use `create(KeyExpectationSchema)` to create a new message.
+ */
+export const KeyExpectationSchema: GenMessage<KeyExpectation> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_transaction_service, 1);
 
 /**
  * Records for one topic. The caller needs the `produce` permission on it, and `delete` on
@@ -129,7 +173,7 @@ export type TransactionAppend = Message<"proglog.v1.TransactionAppend"> & {
  * Use `create(TransactionAppendSchema)` to create a new message.
  */
 export const TransactionAppendSchema: GenMessage<TransactionAppend> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 1);
+  messageDesc(file_proglog_v1_transaction_service, 2);
 
 /**
  * Keys of one partition that have no record at or after an offset. Records of open and aborted
@@ -178,7 +222,7 @@ export type KeyCondition = Message<"proglog.v1.KeyCondition"> & {
  * Use `create(KeyConditionSchema)` to create a new message.
  */
 export const KeyConditionSchema: GenMessage<KeyCondition> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 2);
+  messageDesc(file_proglog_v1_transaction_service, 3);
 
 /**
  * Records that one consumer group has delivered from one partition. The caller needs the
@@ -221,7 +265,7 @@ export type TransactionSettlement = Message<"proglog.v1.TransactionSettlement"> 
  * Use `create(TransactionSettlementSchema)` to create a new message.
  */
 export const TransactionSettlementSchema: GenMessage<TransactionSettlement> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 3);
+  messageDesc(file_proglog_v1_transaction_service, 4);
 
 /**
  * Records of one delivery.
@@ -258,7 +302,7 @@ export type SettledDelivery = Message<"proglog.v1.SettledDelivery"> & {
  * Use `create(SettledDeliverySchema)` to create a new message.
  */
 export const SettledDeliverySchema: GenMessage<SettledDelivery> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 4);
+  messageDesc(file_proglog_v1_transaction_service, 5);
 
 /**
  * The result of a committed transaction.
@@ -294,7 +338,7 @@ export type CommitResponse = Message<"proglog.v1.CommitResponse"> & {
  * Use `create(CommitResponseSchema)` to create a new message.
  */
 export const CommitResponseSchema: GenMessage<CommitResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 5);
+  messageDesc(file_proglog_v1_transaction_service, 6);
 
 /**
  * The position of one record of a transaction.
@@ -330,7 +374,7 @@ export type CommittedRecord = Message<"proglog.v1.CommittedRecord"> & {
  * Use `create(CommittedRecordSchema)` to create a new message.
  */
 export const CommittedRecordSchema: GenMessage<CommittedRecord> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 6);
+  messageDesc(file_proglog_v1_transaction_service, 7);
 
 /**
  * The records of a transaction in one partition, in the order of the request.
@@ -372,7 +416,7 @@ export type CommittedRange = Message<"proglog.v1.CommittedRange"> & {
  * Use `create(CommittedRangeSchema)` to create a new message.
  */
 export const CommittedRangeSchema: GenMessage<CommittedRange> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 7);
+  messageDesc(file_proglog_v1_transaction_service, 8);
 
 /**
  * A transaction that is open in one partition.
@@ -452,7 +496,7 @@ export type OpenTransaction = Message<"proglog.v1.OpenTransaction"> & {
  * Use `create(OpenTransactionSchema)` to create a new message.
  */
 export const OpenTransactionSchema: GenMessage<OpenTransaction> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 8);
+  messageDesc(file_proglog_v1_transaction_service, 9);
 
 /**
  * Open transactions, with one item for each partition that they use.
@@ -494,7 +538,7 @@ export type TransactionList = Message<"proglog.v1.TransactionList"> & {
  * Use `create(TransactionListSchema)` to create a new message.
  */
 export const TransactionListSchema: GenMessage<TransactionList> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 9);
+  messageDesc(file_proglog_v1_transaction_service, 10);
 
 /**
  * Request message for TransactionService.ListTransactions.
@@ -523,7 +567,7 @@ export type ListTransactionsRequest = Message<"proglog.v1.ListTransactionsReques
  * Use `create(ListTransactionsRequestSchema)` to create a new message.
  */
 export const ListTransactionsRequestSchema: GenMessage<ListTransactionsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 10);
+  messageDesc(file_proglog_v1_transaction_service, 11);
 
 /**
  * Response message for TransactionService.ListTransactions.
@@ -544,7 +588,7 @@ export type ListTransactionsResponse = Message<"proglog.v1.ListTransactionsRespo
  * Use `create(ListTransactionsResponseSchema)` to create a new message.
  */
 export const ListTransactionsResponseSchema: GenMessage<ListTransactionsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 11);
+  messageDesc(file_proglog_v1_transaction_service, 12);
 
 /**
  * Request message for TransactionService.ListClusterTransactions.
@@ -566,7 +610,7 @@ export type ListClusterTransactionsRequest = Message<"proglog.v1.ListClusterTran
  * Use `create(ListClusterTransactionsRequestSchema)` to create a new message.
  */
 export const ListClusterTransactionsRequestSchema: GenMessage<ListClusterTransactionsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 12);
+  messageDesc(file_proglog_v1_transaction_service, 13);
 
 /**
  * Response message for TransactionService.ListClusterTransactions.
@@ -587,7 +631,7 @@ export type ListClusterTransactionsResponse = Message<"proglog.v1.ListClusterTra
  * Use `create(ListClusterTransactionsResponseSchema)` to create a new message.
  */
 export const ListClusterTransactionsResponseSchema: GenMessage<ListClusterTransactionsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 13);
+  messageDesc(file_proglog_v1_transaction_service, 14);
 
 /**
  * Request message for TransactionService.AbortTransaction.
@@ -615,7 +659,7 @@ export type AbortTransactionRequest = Message<"proglog.v1.AbortTransactionReques
  * Use `create(AbortTransactionRequestSchema)` to create a new message.
  */
 export const AbortTransactionRequestSchema: GenMessage<AbortTransactionRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 14);
+  messageDesc(file_proglog_v1_transaction_service, 15);
 
 /**
  * Response message for TransactionService.AbortTransaction.
@@ -630,7 +674,7 @@ export type AbortTransactionResponse = Message<"proglog.v1.AbortTransactionRespo
  * Use `create(AbortTransactionResponseSchema)` to create a new message.
  */
 export const AbortTransactionResponseSchema: GenMessage<AbortTransactionResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 15);
+  messageDesc(file_proglog_v1_transaction_service, 16);
 
 /**
  * Request message for TransactionService.DeleteTransactionalId.
@@ -651,7 +695,7 @@ export type DeleteTransactionalIdRequest = Message<"proglog.v1.DeleteTransaction
  * Use `create(DeleteTransactionalIdRequestSchema)` to create a new message.
  */
 export const DeleteTransactionalIdRequestSchema: GenMessage<DeleteTransactionalIdRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 16);
+  messageDesc(file_proglog_v1_transaction_service, 17);
 
 /**
  * Response message for TransactionService.DeleteTransactionalId.
@@ -666,7 +710,7 @@ export type DeleteTransactionalIdResponse = Message<"proglog.v1.DeleteTransactio
  * Use `create(DeleteTransactionalIdResponseSchema)` to create a new message.
  */
 export const DeleteTransactionalIdResponseSchema: GenMessage<DeleteTransactionalIdResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 17);
+  messageDesc(file_proglog_v1_transaction_service, 18);
 
 /**
  * Request message for TransactionService.DeleteCoordinator.
@@ -681,7 +725,7 @@ export type DeleteCoordinatorRequest = Message<"proglog.v1.DeleteCoordinatorRequ
  * Use `create(DeleteCoordinatorRequestSchema)` to create a new message.
  */
 export const DeleteCoordinatorRequestSchema: GenMessage<DeleteCoordinatorRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 18);
+  messageDesc(file_proglog_v1_transaction_service, 19);
 
 /**
  * Response message for TransactionService.DeleteCoordinator.
@@ -696,7 +740,7 @@ export type DeleteCoordinatorResponse = Message<"proglog.v1.DeleteCoordinatorRes
  * Use `create(DeleteCoordinatorResponseSchema)` to create a new message.
  */
 export const DeleteCoordinatorResponseSchema: GenMessage<DeleteCoordinatorResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 19);
+  messageDesc(file_proglog_v1_transaction_service, 20);
 
 /**
  * TransactionService changes several topics atomically, and lets operators inspect and abort

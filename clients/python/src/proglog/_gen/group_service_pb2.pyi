@@ -571,7 +571,7 @@ class ReceivedRecord(_message.Message):
     def __init__(self, record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., attempt: _Optional[int] = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
-    __slots__ = ("records", "delivery_id", "lease_ends_after", "fencing_token", "fencing_scope", "lost_offsets", "lost_count", "all_settled", "topic_id", "renewed_lease_ends_after", "max_attempts", "original_name", "decode_grace", "aside_blocks_key", "canceled_offsets")
+    __slots__ = ("records", "delivery_id", "lease_ends_after", "fencing_token", "fencing_scope", "lost_offsets", "lost_count", "all_settled", "topic_id", "renewed_lease_ends_after", "max_attempts", "original_name", "decode_grace", "aside_blocks_key", "canceled_offsets", "partition")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     DELIVERY_ID_FIELD_NUMBER: _ClassVar[int]
     LEASE_ENDS_AFTER_FIELD_NUMBER: _ClassVar[int]
@@ -587,6 +587,7 @@ class ReceiveResponse(_message.Message):
     DECODE_GRACE_FIELD_NUMBER: _ClassVar[int]
     ASIDE_BLOCKS_KEY_FIELD_NUMBER: _ClassVar[int]
     CANCELED_OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[ReceivedRecord]
     delivery_id: int
     lease_ends_after: _duration_pb2.Duration
@@ -602,7 +603,8 @@ class ReceiveResponse(_message.Message):
     decode_grace: _duration_pb2.Duration
     aside_blocks_key: bool
     canceled_offsets: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., delivery_id: _Optional[int] = ..., lease_ends_after: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., fencing_token: _Optional[int] = ..., fencing_scope: _Optional[str] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., all_settled: _Optional[bool] = ..., topic_id: _Optional[int] = ..., renewed_lease_ends_after: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., original_name: _Optional[str] = ..., decode_grace: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., aside_blocks_key: _Optional[bool] = ..., canceled_offsets: _Optional[_Iterable[int]] = ...) -> None: ...
+    partition: int
+    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., delivery_id: _Optional[int] = ..., lease_ends_after: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., fencing_token: _Optional[int] = ..., fencing_scope: _Optional[str] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., all_settled: _Optional[bool] = ..., topic_id: _Optional[int] = ..., renewed_lease_ends_after: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., original_name: _Optional[str] = ..., decode_grace: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., aside_blocks_key: _Optional[bool] = ..., canceled_offsets: _Optional[_Iterable[int]] = ..., partition: _Optional[int] = ...) -> None: ...
 
 class SettleRequest(_message.Message):
     __slots__ = ("topic", "group", "member", "sequence", "settlements", "topic_id")

@@ -63,14 +63,16 @@ class Header(_message.Message):
     def __init__(self, name: _Optional[str] = ..., value: _Optional[bytes] = ..., is_null: _Optional[bool] = ...) -> None: ...
 
 class ConsumedRecord(_message.Message):
-    __slots__ = ("offset", "append_time_unix_us", "record")
+    __slots__ = ("offset", "append_time_unix_us", "record", "partition")
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     APPEND_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
     RECORD_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
     offset: int
     append_time_unix_us: int
     record: Record
-    def __init__(self, offset: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., record: _Optional[_Union[Record, _Mapping]] = ...) -> None: ...
+    partition: int
+    def __init__(self, offset: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., record: _Optional[_Union[Record, _Mapping]] = ..., partition: _Optional[int] = ...) -> None: ...
 
 class LeaderHint(_message.Message):
     __slots__ = ("server_id", "address", "term")

@@ -12,7 +12,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class CommitRequest(_message.Message):
-    __slots__ = ("id", "retry_age", "appends", "conditions", "settlement", "refuse_partial_duplicates", "skip_duplicates")
+    __slots__ = ("id", "retry_age", "appends", "conditions", "settlement", "refuse_partial_duplicates", "skip_duplicates", "expectations")
     ID_FIELD_NUMBER: _ClassVar[int]
     RETRY_AGE_FIELD_NUMBER: _ClassVar[int]
     APPENDS_FIELD_NUMBER: _ClassVar[int]
@@ -20,6 +20,7 @@ class CommitRequest(_message.Message):
     SETTLEMENT_FIELD_NUMBER: _ClassVar[int]
     REFUSE_PARTIAL_DUPLICATES_FIELD_NUMBER: _ClassVar[int]
     SKIP_DUPLICATES_FIELD_NUMBER: _ClassVar[int]
+    EXPECTATIONS_FIELD_NUMBER: _ClassVar[int]
     id: str
     retry_age: _duration_pb2.Duration
     appends: _containers.RepeatedCompositeFieldContainer[TransactionAppend]
@@ -27,7 +28,18 @@ class CommitRequest(_message.Message):
     settlement: TransactionSettlement
     refuse_partial_duplicates: bool
     skip_duplicates: bool
-    def __init__(self, id: _Optional[str] = ..., retry_age: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., appends: _Optional[_Iterable[_Union[TransactionAppend, _Mapping]]] = ..., conditions: _Optional[_Iterable[_Union[KeyCondition, _Mapping]]] = ..., settlement: _Optional[_Union[TransactionSettlement, _Mapping]] = ..., refuse_partial_duplicates: _Optional[bool] = ..., skip_duplicates: _Optional[bool] = ...) -> None: ...
+    expectations: _containers.RepeatedCompositeFieldContainer[KeyExpectation]
+    def __init__(self, id: _Optional[str] = ..., retry_age: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., appends: _Optional[_Iterable[_Union[TransactionAppend, _Mapping]]] = ..., conditions: _Optional[_Iterable[_Union[KeyCondition, _Mapping]]] = ..., settlement: _Optional[_Union[TransactionSettlement, _Mapping]] = ..., refuse_partial_duplicates: _Optional[bool] = ..., skip_duplicates: _Optional[bool] = ..., expectations: _Optional[_Iterable[_Union[KeyExpectation, _Mapping]]] = ...) -> None: ...
+
+class KeyExpectation(_message.Message):
+    __slots__ = ("topic", "topic_id", "keys")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    topic_id: int
+    keys: _containers.RepeatedCompositeFieldContainer[_log_service_pb2.ExpectedKey]
+    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[int] = ..., keys: _Optional[_Iterable[_Union[_log_service_pb2.ExpectedKey, _Mapping]]] = ...) -> None: ...
 
 class TransactionAppend(_message.Message):
     __slots__ = ("topic", "records", "topic_id", "record_options")

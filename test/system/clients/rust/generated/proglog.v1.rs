@@ -34,6 +34,8 @@ pub struct ConsumedRecord {
     pub append_time_unix_us: i64,
     #[prost(message, optional, tag = "3")]
     pub record: ::core::option::Option<Record>,
+    #[prost(uint32, optional, tag = "6")]
+    pub partition: ::core::option::Option<u32>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -161,6 +163,18 @@ pub struct ProduceRequest {
     pub fencing_scope: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "13")]
     pub record_options: ::prost::alloc::vec::Vec<RecordOptions>,
+    #[prost(message, repeated, tag = "14")]
+    pub expected_keys: ::prost::alloc::vec::Vec<ExpectedKey>,
+    #[prost(bool, tag = "15")]
+    pub copy_tombstones: bool,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExpectedKey {
+    #[prost(bytes = "vec", tag = "1")]
+    pub key: ::prost::alloc::vec::Vec<u8>,
+    #[prost(uint64, optional, tag = "2")]
+    pub last_offset: ::core::option::Option<u64>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -214,6 +228,16 @@ pub struct ProduceResponse {
     pub partition: ::core::option::Option<u32>,
     #[prost(bool, optional, tag = "9")]
     pub has_limited_group: ::core::option::Option<bool>,
+    #[prost(message, repeated, tag = "10")]
+    pub records: ::prost::alloc::vec::Vec<ProducedRecord>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProducedRecord {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -280,8 +304,12 @@ pub struct ConsumeRequest {
     pub key_is_prefix: bool,
     #[prost(bool, tag = "16")]
     pub require_uncompacted: bool,
+    #[prost(string, tag = "17")]
+    pub cursor: ::prost::alloc::string::String,
     #[prost(oneof = "consume_request::Start", tags = "2, 3, 4")]
     pub start: ::core::option::Option<consume_request::Start>,
+    #[prost(oneof = "consume_request::End", tags = "18, 19")]
+    pub end: ::core::option::Option<consume_request::End>,
 }
 /// Nested message and enum types in `ConsumeRequest`.
 pub mod consume_request {
@@ -294,6 +322,14 @@ pub mod consume_request {
         LastRecords(u64),
         #[prost(int64, tag = "4")]
         AppendTimeUnixUs(i64),
+    }
+    #[allow(clippy::all)]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum End {
+        #[prost(int64, tag = "18")]
+        EndTimeUnixUs(i64),
+        #[prost(string, tag = "19")]
+        EndCursor(::prost::alloc::string::String),
     }
 }
 #[allow(clippy::all)]
@@ -315,6 +351,12 @@ pub struct ConsumeResponse {
     pub partition: ::core::option::Option<u32>,
     #[prost(bool, optional, tag = "15")]
     pub filtered_by_prefix: ::core::option::Option<bool>,
+    #[prost(string, tag = "16")]
+    pub cursor: ::prost::alloc::string::String,
+    #[prost(bool, tag = "17")]
+    pub at_end: bool,
+    #[prost(string, tag = "18")]
+    pub start_cursor: ::prost::alloc::string::String,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -341,8 +383,12 @@ pub struct ConsumeStreamRequest {
     pub key_is_prefix: bool,
     #[prost(bool, tag = "16")]
     pub require_uncompacted: bool,
+    #[prost(string, tag = "17")]
+    pub cursor: ::prost::alloc::string::String,
     #[prost(oneof = "consume_stream_request::Start", tags = "2, 3, 4")]
     pub start: ::core::option::Option<consume_stream_request::Start>,
+    #[prost(oneof = "consume_stream_request::End", tags = "18, 19")]
+    pub end: ::core::option::Option<consume_stream_request::End>,
 }
 /// Nested message and enum types in `ConsumeStreamRequest`.
 pub mod consume_stream_request {
@@ -355,6 +401,14 @@ pub mod consume_stream_request {
         LastRecords(u64),
         #[prost(int64, tag = "4")]
         AppendTimeUnixUs(i64),
+    }
+    #[allow(clippy::all)]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum End {
+        #[prost(int64, tag = "18")]
+        EndTimeUnixUs(i64),
+        #[prost(string, tag = "19")]
+        EndCursor(::prost::alloc::string::String),
     }
 }
 #[allow(clippy::all)]
@@ -378,6 +432,12 @@ pub struct ConsumeStreamResponse {
     pub partition: ::core::option::Option<u32>,
     #[prost(bool, optional, tag = "15")]
     pub filtered_by_prefix: ::core::option::Option<bool>,
+    #[prost(string, tag = "16")]
+    pub cursor: ::prost::alloc::string::String,
+    #[prost(bool, tag = "17")]
+    pub at_end: bool,
+    #[prost(string, tag = "18")]
+    pub start_cursor: ::prost::alloc::string::String,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -406,6 +466,20 @@ pub struct GetLatestResponse {
     pub topic_id: u64,
     #[prost(uint32, optional, tag = "14")]
     pub partition: ::core::option::Option<u32>,
+    #[prost(message, repeated, tag = "15")]
+    pub snapshots: ::prost::alloc::vec::Vec<PartitionSnapshot>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionSnapshot {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    #[prost(uint64, tag = "2")]
+    pub topic_id: u64,
+    #[prost(uint64, tag = "3")]
+    pub read_offset: u64,
+    #[prost(uint32, repeated, tag = "4")]
+    pub key_numbers: ::prost::alloc::vec::Vec<u32>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -438,6 +512,10 @@ pub struct ListKeysRequest {
     pub read_offset: u64,
     #[prost(uint64, tag = "11")]
     pub before_offset: u64,
+    #[prost(enumeration = "KeyOrder", tag = "12")]
+    pub order: i32,
+    #[prost(bytes = "vec", tag = "13")]
+    pub start_after: ::prost::alloc::vec::Vec<u8>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -454,10 +532,70 @@ pub struct ListKeysResponse {
     pub keeps_history: ::core::option::Option<bool>,
     #[prost(uint64, repeated, tag = "7")]
     pub before_offsets: ::prost::alloc::vec::Vec<u64>,
+    #[prost(string, tag = "8")]
+    pub cursor: ::prost::alloc::string::String,
     #[prost(uint64, tag = "13")]
     pub clean_offset: u64,
     #[prost(uint32, optional, tag = "14")]
     pub partition: ::core::option::Option<u32>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteKeysRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(bytes = "vec", tag = "2")]
+    pub key: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bytes = "vec", tag = "3")]
+    pub key_prefix: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bool, tag = "4")]
+    pub erase: bool,
+    #[prost(bool, tag = "5")]
+    pub validate_only: bool,
+    #[prost(uint64, tag = "6")]
+    pub topic_id: u64,
+    #[prost(string, tag = "7")]
+    pub resume_token: ::prost::alloc::string::String,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteKeysResponse {
+    #[prost(uint64, tag = "1")]
+    pub key_count: u64,
+    #[prost(uint64, tag = "2")]
+    pub job_count: u64,
+    #[prost(bool, tag = "3")]
+    pub keeps_history: bool,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum KeyOrder {
+    Unspecified = 0,
+    NewestFirst = 1,
+    Ascending = 2,
+}
+impl KeyOrder {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "KEY_ORDER_UNSPECIFIED",
+            Self::NewestFirst => "KEY_ORDER_NEWEST_FIRST",
+            Self::Ascending => "KEY_ORDER_ASCENDING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "KEY_ORDER_UNSPECIFIED" => Some(Self::Unspecified),
+            "KEY_ORDER_NEWEST_FIRST" => Some(Self::NewestFirst),
+            "KEY_ORDER_ASCENDING" => Some(Self::Ascending),
+            _ => None,
+        }
+    }
 }
 /// Generated client implementations.
 pub mod log_service_client {
@@ -472,6 +610,9 @@ pub mod log_service_client {
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
     /// LogService appends records to topics and reads them back in order.
+    ///
+    /// A request that names a partitioned topic covers all of its partitions, and fails if one that
+    /// it needs is unavailable. Only offsets, producers and fencing tokens belong to one partition.
     ///
     /// Browsers can use Produce, Consume and ConsumeStream. ProduceStream requires a client that
     /// supports bidirectional streaming.
@@ -572,7 +713,12 @@ pub mod log_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Produce atomically appends a batch of records to one topic.
+        /// Produce appends a batch of records to one topic.
+        ///
+        /// The records of one partition are appended atomically, and so is a whole batch with
+        /// `expected_keys`. If only some partitions have appended their records, the call fails with
+        /// `outcome: unknown`. Give the records IDs to repeat it safely. A tombstone reaches every
+        /// partition that has its key, unless the request names a partition.
         ///
         /// It returns once the batch is committed, and the response reports the durability
         /// achieved. If `producer` identifies the batch as a retry, the original response is
@@ -585,7 +731,8 @@ pub mod log_service_client {
         /// - INVALID_ARGUMENT (BATCH_EMPTY, BATCH_TOO_LARGE, RECORD_TOO_LARGE, RECORD_INVALID):
         ///   the metadata contains the limit, and the record's index in the batch as
         ///   `recordNumber`.
-        /// - FAILED_PRECONDITION (OFFSET_MISMATCH)
+        /// - FAILED_PRECONDITION (OFFSET_MISMATCH): for `expected_keys`, the metadata reports the
+        ///   key's zero-based index as `keyNumber`, and its `lastOffset` if it has a record.
         /// - FAILED_PRECONDITION (PRODUCER_UNKNOWN)
         /// - FAILED_PRECONDITION (SEQUENCE_GAP)
         /// - ALREADY_EXISTS (SEQUENCE_TOO_OLD)
@@ -687,9 +834,8 @@ pub mod log_service_client {
         }
         /// Consume reads records from a start position. With `wait`, it is a long poll.
         ///
-        /// At the end of the topic, the response contains no records. With `key`, an empty
-        /// response can also occur before the end: continue at `resume_offset` until it equals
-        /// `high_watermark`.
+        /// Repeat the request with the `cursor` of each response until `at_end` is true. A response
+        /// can be empty before that. The records of several partitions are merged by append time.
         ///
         /// Errors:
         /// - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): only a leader that has confirmed its leadership
@@ -723,7 +869,7 @@ pub mod log_service_client {
         /// are appended.
         ///
         /// The first message is sent immediately. After an error, resume at the last
-        /// `resume_offset` received. A newest-first stream closes with OK after the earliest
+        /// `cursor` received. A newest-first stream closes with OK after the earliest
         /// retained record.
         ///
         /// Errors:
@@ -754,8 +900,8 @@ pub mod log_service_client {
                 .insert(GrpcMethod::new("proglog.v1.LogService", "ConsumeStream"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// GetLatest returns the latest record of each of several keys, from one consistent
-        /// snapshot of the topic. `read_offset` identifies the snapshot.
+        /// GetLatest returns the latest record of each of several keys. The keys of one partition are
+        /// read from one snapshot. Different partitions are read at different moments during the call.
         ///
         /// If the topic has never been read by key, the first calls may have to scan all of it.
         /// Their progress is saved, so a call that fails with DEADLINE_EXCEEDED can be retried.
@@ -788,12 +934,11 @@ pub mod log_service_client {
                 .insert(GrpcMethod::new("proglog.v1.LogService", "GetLatest"));
             self.inner.unary(req, path, codec).await
         }
-        /// ListKeys returns the latest record of each key that begins with a prefix, most recent
-        /// first. Keys whose latest record is a tombstone are omitted. It lists one partition, so
-        /// the request must name one if the topic has several.
+        /// ListKeys returns the latest record of each key that begins with a prefix. Keys whose latest
+        /// record is a tombstone are omitted.
         ///
-        /// All pages are read as of `read_offset`. A read of the same prefix from that offset, with
-        /// the list's `clean_offset`, returns exactly the later changes. It fails with
+        /// All pages are read as of `cursor`. A read of the same prefix from that cursor returns
+        /// exactly the later changes. It fails with
         /// DELETIONS_MISSED when retention or a trim removes the latest record of a key. A page ends
         /// after about a second, and may then be short or empty: continue until `next_page_token` is
         /// empty.
@@ -823,6 +968,41 @@ pub mod log_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("proglog.v1.LogService", "ListKeys"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// DeleteKeys appends a tombstone for a key, or for each key with a prefix, in every partition
+        /// that has it, and cancels the unfinished jobs of those keys. It needs the `delete` permission
+        /// on the keys. It is not atomic, and it is safe to repeat.
+        ///
+        /// It works until shortly before its deadline, or for a minute if it has none.
+        ///
+        /// Errors:
+        /// - UNAVAILABLE (DELETION_PENDING, ERASURE_PENDING): the time has run out. Repeat the request
+        ///   with the metadata's `resumeToken`. The metadata also has `keyCount` and `jobCount` so far.
+        /// - FAILED_PRECONDITION (ERASURE_OFF): `erase` is set, but the topic keeps the histories of
+        ///   deleted keys.
+        pub async fn delete_keys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/proglog.v1.LogService/DeleteKeys",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("proglog.v1.LogService", "DeleteKeys"));
             self.inner.unary(req, path, codec).await
         }
     }

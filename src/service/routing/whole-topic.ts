@@ -1,0 +1,83 @@
+import { withMetadata } from "../../base/errors.ts";
+import { forEachOf } from "../../base/for-each.ts";
+import { partitionName } from "../../base/partitions.ts";
+import type { PartitionedTopic } from "../../topics/records/partitioning.ts";
+import type { RequestContext } from "../context.ts";
+import type { RemoteLog } from "../log/remote-log.ts";
+import type { NodeSource } from "../node-source.ts";
+import type { Operation, TopicRequest } from "../operation.ts";
+import { PARTITIONS_AT_ONCE } from "./all-partitions.ts";
+import type { Forwarded } from "./errors.ts";
+import { PartContext } from "./part-context.ts";
+
+type Attempt = Forwarded & { readonly context: RequestContext };
+
+/** Sends a request for one partition to another server, as the methods of {@link RemoteLog} do. */
+export type ForwardPart<Request, Result> = (attempt: Attempt, request: Request) => Promise<Result>;
+
+type Route = <Request, Result>(
+  operation: Operation<Request, Result>,
+  request: Request,
+  context: RequestContext,
+  forward: (attempt: Attempt) => Promise<Result>,
+) => Promise<Result>;
+
+/**
+ * A partitioned topic, for a request that the server splits into requests for its partitions (ADR 106). The parts are not
+ * authorized or metered again on this server, so they must ask for nothing that the request has not asked for.
+ */
+export class WholeTopic {
+  readonly topic: PartitionedTopic;
+  readonly node: NodeSource;
+  readonly context: RequestContext;
+  readonly remote: RemoteLog;
+  readonly #route: Route;
+
+  constructor(
+    topic: PartitionedTopic,
+    node: NodeSource,
+    context: RequestContext,
+    remote: RemoteLog,
+    route: Route,
+  ) {
+    this.topic = topic;
+    this.node = node;
+    this.context = context;
+    this.remote = remote;
+    this.#route = route;
+  }
+
+  /**
+   * Serves a request for one partition, here or at the server that can. The request gets the topic's ID, so it fails with
+   * PARTITION_REQUIRED if the topic has grown. If `serveWhole` lets that error pass, the service calls it again.
+   *
+   * @param part the context of a result that stays open, such as a tail. The caller ends it
+   * @throws ProglogError, whose metadata names the `partition`
+   */
+  async run<Request extends TopicRequest, Result>(
+    operation: Operation<Request, Result>,
+    partition: number,
+    request: NoInfer<Request>,
+    forward: ForwardPart<Request, NoInfer<Result>>,
+    part?: PartContext,
+  ): Promise<Result> {
+    const { topic } = this;
+    const own = { ...request, topic: partitionName(topic.name, partition), topicId: topic.id };
+    const context = part ?? new PartContext(this.context);
+    try {
+      return await this.#route(operation, own, context, (attempt) => forward(attempt, own));
+    } catch (thrown) {
+      throw withMetadata(context.toError(thrown), { partition: `${partition}` });
+    } finally {
+      if (part === undefined) context.end();
+    }
+  }
+
+  /** Calls `work` for many items at a time. After a failure it begins no more. @returns the results, in the order of the items */
+  each<Item, Result>(
+    items: readonly Item[],
+    work: (item: Item) => Promise<Result>,
+  ): Promise<Result[]> {
+    return forEachOf(items, PARTITIONS_AT_ONCE, work);
+  }
+}
