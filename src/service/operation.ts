@@ -97,6 +97,8 @@ export interface TopicRequest {
   readonly topic: string;
   /** Accepts only the topic with this ID. 0 or absent accepts any topic of that name. */
   readonly topicId?: number;
+  /** The request is refused if it would cover several partitions. */
+  readonly onePartition?: boolean | undefined;
   /** Set by the service when it has replaced the name of this topic with that of one of its partitions. */
   readonly routedIn?: PartitionedTopic;
 }

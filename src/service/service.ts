@@ -269,7 +269,8 @@ export class Service {
       });
     };
     const remote = this.#remote;
-    const serveWhole = remote && this.#allowsWhole(context) ? operation.serveWhole : undefined;
+    const mayBeWhole = !(request as TopicRequest).onePartition && this.#allowsWhole(context);
+    const serveWhole = remote && mayBeWhole ? operation.serveWhole : undefined;
     const choose = () => {
       try {
         return operation.partitionOf?.(request, topic);

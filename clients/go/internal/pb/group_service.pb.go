@@ -2842,6 +2842,7 @@ type ReceiveRequest struct {
 	MaxRecords    int32                  `protobuf:"varint,7,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
 	MaxBytes      int32                  `protobuf:"varint,8,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	Wait          *durationpb.Duration   `protobuf:"bytes,9,opt,name=wait,proto3" json:"wait,omitempty"`
+	OnePartition  bool                   `protobuf:"varint,20,opt,name=one_partition,json=onePartition,proto3" json:"one_partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2937,6 +2938,13 @@ func (x *ReceiveRequest) GetWait() *durationpb.Duration {
 		return x.Wait
 	}
 	return nil
+}
+
+func (x *ReceiveRequest) GetOnePartition() bool {
+	if x != nil {
+		return x.OnePartition
+	}
+	return false
 }
 
 type ReceivedRecord struct {
@@ -6577,7 +6585,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\aoffsets\x18\x02 \x03(\x04R\aoffsets\x12-\n" +
 	"\aoutcome\x18\x03 \x01(\x0e2\x13.proglog_go.OutcomeR\aoutcome\x12/\n" +
 	"\x05delay\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x05delay\x12\x16\n" +
-	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xb2\x02\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xd7\x02\n" +
 	"\x0eReceiveRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x16\n" +
@@ -6588,7 +6596,8 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\vmax_records\x18\a \x01(\x05R\n" +
 	"maxRecords\x12\x1b\n" +
 	"\tmax_bytes\x18\b \x01(\x05R\bmaxBytes\x12-\n" +
-	"\x04wait\x18\t \x01(\v2\x19.google.protobuf.DurationR\x04wait\"^\n" +
+	"\x04wait\x18\t \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12#\n" +
+	"\rone_partition\x18\x14 \x01(\bR\fonePartition\"^\n" +
 	"\x0eReceivedRecord\x122\n" +
 	"\x06record\x18\x01 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\"\xd5\x05\n" +

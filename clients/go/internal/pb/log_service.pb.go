@@ -859,6 +859,7 @@ type ConsumeRequest struct {
 	//	*ConsumeRequest_EndTimeUnixUs
 	//	*ConsumeRequest_EndCursor
 	End           isConsumeRequest_End `protobuf_oneof:"end"`
+	OnePartition  bool                 `protobuf:"varint,20,opt,name=one_partition,json=onePartition,proto3" json:"one_partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1041,6 +1042,13 @@ func (x *ConsumeRequest) GetEndCursor() string {
 		}
 	}
 	return ""
+}
+
+func (x *ConsumeRequest) GetOnePartition() bool {
+	if x != nil {
+		return x.OnePartition
+	}
+	return false
 }
 
 type isConsumeRequest_Start interface {
@@ -1230,6 +1238,7 @@ type ConsumeStreamRequest struct {
 	//	*ConsumeStreamRequest_EndTimeUnixUs
 	//	*ConsumeStreamRequest_EndCursor
 	End           isConsumeStreamRequest_End `protobuf_oneof:"end"`
+	OnePartition  bool                       `protobuf:"varint,20,opt,name=one_partition,json=onePartition,proto3" json:"one_partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1405,6 +1414,13 @@ func (x *ConsumeStreamRequest) GetEndCursor() string {
 		}
 	}
 	return ""
+}
+
+func (x *ConsumeStreamRequest) GetOnePartition() bool {
+	if x != nil {
+		return x.OnePartition
+	}
+	return false
 }
 
 type isConsumeStreamRequest_Start interface {
@@ -1585,6 +1601,7 @@ type GetLatestRequest struct {
 	Consistency   ReadConsistency        `protobuf:"varint,5,opt,name=consistency,proto3,enum=proglog_go.ReadConsistency" json:"consistency,omitempty"`
 	TopicId       uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	MaxBytes      int32                  `protobuf:"varint,8,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	OnePartition  bool                   `protobuf:"varint,20,opt,name=one_partition,json=onePartition,proto3" json:"one_partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1659,6 +1676,13 @@ func (x *GetLatestRequest) GetMaxBytes() int32 {
 		return x.MaxBytes
 	}
 	return 0
+}
+
+func (x *GetLatestRequest) GetOnePartition() bool {
+	if x != nil {
+		return x.OnePartition
+	}
+	return false
 }
 
 type GetLatestResponse struct {
@@ -2324,7 +2348,7 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\"\n" +
 	"\rmax_in_flight\x18\x02 \x01(\rR\vmaxInFlight\x12\x1f\n" +
 	"\vproducer_id\x18\x03 \x01(\tR\n" +
-	"producerId\"\xd0\x05\n" +
+	"producerId\"\xf5\x05\n" +
 	"\x0eConsumeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\x06offset\x18\x02 \x01(\x04H\x00R\x06offset\x12#\n" +
@@ -2345,7 +2369,8 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\x06cursor\x18\x11 \x01(\tR\x06cursor\x12)\n" +
 	"\x10end_time_unix_us\x18\x12 \x01(\x03H\x01R\rendTimeUnixUs\x12\x1f\n" +
 	"\n" +
-	"end_cursor\x18\x13 \x01(\tH\x01R\tendCursorB\a\n" +
+	"end_cursor\x18\x13 \x01(\tH\x01R\tendCursor\x12#\n" +
+	"\rone_partition\x18\x14 \x01(\bR\fonePartitionB\a\n" +
 	"\x05startB\x05\n" +
 	"\x03end\"\xba\x03\n" +
 	"\x0fConsumeResponse\x124\n" +
@@ -2362,7 +2387,7 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\fstart_cursor\x18\x12 \x01(\tR\vstartCursorB\f\n" +
 	"\n" +
 	"_partitionB\x15\n" +
-	"\x13_filtered_by_prefix\"\xe6\x05\n" +
+	"\x13_filtered_by_prefix\"\x8b\x06\n" +
 	"\x14ConsumeStreamRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\x06offset\x18\x02 \x01(\x04H\x00R\x06offset\x12#\n" +
@@ -2382,7 +2407,8 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\x06cursor\x18\x11 \x01(\tR\x06cursor\x12)\n" +
 	"\x10end_time_unix_us\x18\x12 \x01(\x03H\x01R\rendTimeUnixUs\x12\x1f\n" +
 	"\n" +
-	"end_cursor\x18\x13 \x01(\tH\x01R\tendCursorB\a\n" +
+	"end_cursor\x18\x13 \x01(\tH\x01R\tendCursor\x12#\n" +
+	"\rone_partition\x18\x14 \x01(\bR\fonePartitionB\a\n" +
 	"\x05startB\x05\n" +
 	"\x03endB\r\n" +
 	"\v_end_offset\"\x8a\x04\n" +
@@ -2401,7 +2427,7 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\fstart_cursor\x18\x12 \x01(\tR\vstartCursorB\f\n" +
 	"\n" +
 	"_partitionB\x15\n" +
-	"\x13_filtered_by_prefix\"\xe9\x01\n" +
+	"\x13_filtered_by_prefix\"\x8e\x02\n" +
 	"\x10GetLatestRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04keys\x18\x02 \x03(\fR\x04keys\x12$\n" +
@@ -2409,7 +2435,8 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"readOffset\x88\x01\x01\x12=\n" +
 	"\vconsistency\x18\x05 \x01(\x0e2\x1b.proglog_go.ReadConsistencyR\vconsistency\x12\x19\n" +
 	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12\x1b\n" +
-	"\tmax_bytes\x18\b \x01(\x05R\bmaxBytesB\x0e\n" +
+	"\tmax_bytes\x18\b \x01(\x05R\bmaxBytes\x12#\n" +
+	"\rone_partition\x18\x14 \x01(\bR\fonePartitionB\x0e\n" +
 	"\f_read_offset\"\xf1\x01\n" +
 	"\x11GetLatestResponse\x122\n" +
 	"\aresults\x18\x01 \x03(\v2\x18.proglog_go.LatestRecordR\aresults\x12\x1f\n" +

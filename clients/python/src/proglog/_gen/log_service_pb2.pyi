@@ -149,7 +149,7 @@ class OpenProducerResponse(_message.Message):
     def __init__(self, epoch: _Optional[int] = ..., max_in_flight: _Optional[int] = ..., producer_id: _Optional[str] = ...) -> None: ...
 
 class ConsumeRequest(_message.Message):
-    __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "max_records", "max_bytes", "wait", "key", "direction", "clean_offset", "include_open_transactions", "key_is_prefix", "require_uncompacted", "cursor", "end_time_unix_us", "end_cursor")
+    __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "max_records", "max_bytes", "wait", "key", "direction", "clean_offset", "include_open_transactions", "key_is_prefix", "require_uncompacted", "cursor", "end_time_unix_us", "end_cursor", "one_partition")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     LAST_RECORDS_FIELD_NUMBER: _ClassVar[int]
@@ -168,6 +168,7 @@ class ConsumeRequest(_message.Message):
     CURSOR_FIELD_NUMBER: _ClassVar[int]
     END_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
     END_CURSOR_FIELD_NUMBER: _ClassVar[int]
+    ONE_PARTITION_FIELD_NUMBER: _ClassVar[int]
     topic: str
     offset: int
     last_records: int
@@ -186,7 +187,8 @@ class ConsumeRequest(_message.Message):
     cursor: str
     end_time_unix_us: int
     end_cursor: str
-    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., wait: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: _Optional[bool] = ..., key_is_prefix: _Optional[bool] = ..., require_uncompacted: _Optional[bool] = ..., cursor: _Optional[str] = ..., end_time_unix_us: _Optional[int] = ..., end_cursor: _Optional[str] = ...) -> None: ...
+    one_partition: bool
+    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., wait: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: _Optional[bool] = ..., key_is_prefix: _Optional[bool] = ..., require_uncompacted: _Optional[bool] = ..., cursor: _Optional[str] = ..., end_time_unix_us: _Optional[int] = ..., end_cursor: _Optional[str] = ..., one_partition: _Optional[bool] = ...) -> None: ...
 
 class ConsumeResponse(_message.Message):
     __slots__ = ("records", "resume_offset", "high_watermark", "topic_id", "filtered", "clean_offset", "partition", "filtered_by_prefix", "cursor", "at_end", "start_cursor")
@@ -215,7 +217,7 @@ class ConsumeResponse(_message.Message):
     def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., resume_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., topic_id: _Optional[int] = ..., filtered: _Optional[bool] = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ..., filtered_by_prefix: _Optional[bool] = ..., cursor: _Optional[str] = ..., at_end: _Optional[bool] = ..., start_cursor: _Optional[str] = ...) -> None: ...
 
 class ConsumeStreamRequest(_message.Message):
-    __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "end_offset", "heartbeat_interval", "key", "direction", "clean_offset", "include_open_transactions", "key_is_prefix", "require_uncompacted", "cursor", "end_time_unix_us", "end_cursor")
+    __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "end_offset", "heartbeat_interval", "key", "direction", "clean_offset", "include_open_transactions", "key_is_prefix", "require_uncompacted", "cursor", "end_time_unix_us", "end_cursor", "one_partition")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     LAST_RECORDS_FIELD_NUMBER: _ClassVar[int]
@@ -233,6 +235,7 @@ class ConsumeStreamRequest(_message.Message):
     CURSOR_FIELD_NUMBER: _ClassVar[int]
     END_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
     END_CURSOR_FIELD_NUMBER: _ClassVar[int]
+    ONE_PARTITION_FIELD_NUMBER: _ClassVar[int]
     topic: str
     offset: int
     last_records: int
@@ -250,7 +253,8 @@ class ConsumeStreamRequest(_message.Message):
     cursor: str
     end_time_unix_us: int
     end_cursor: str
-    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., end_offset: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: _Optional[bool] = ..., key_is_prefix: _Optional[bool] = ..., require_uncompacted: _Optional[bool] = ..., cursor: _Optional[str] = ..., end_time_unix_us: _Optional[int] = ..., end_cursor: _Optional[str] = ...) -> None: ...
+    one_partition: bool
+    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., end_offset: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: _Optional[bool] = ..., key_is_prefix: _Optional[bool] = ..., require_uncompacted: _Optional[bool] = ..., cursor: _Optional[str] = ..., end_time_unix_us: _Optional[int] = ..., end_cursor: _Optional[str] = ..., one_partition: _Optional[bool] = ...) -> None: ...
 
 class ConsumeStreamResponse(_message.Message):
     __slots__ = ("records", "resume_offset", "high_watermark", "topic_id", "heartbeat_interval", "filtered", "clean_offset", "partition", "filtered_by_prefix", "cursor", "at_end", "start_cursor")
@@ -281,20 +285,22 @@ class ConsumeStreamResponse(_message.Message):
     def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., resume_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., topic_id: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., filtered: _Optional[bool] = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ..., filtered_by_prefix: _Optional[bool] = ..., cursor: _Optional[str] = ..., at_end: _Optional[bool] = ..., start_cursor: _Optional[str] = ...) -> None: ...
 
 class GetLatestRequest(_message.Message):
-    __slots__ = ("topic", "keys", "read_offset", "consistency", "topic_id", "max_bytes")
+    __slots__ = ("topic", "keys", "read_offset", "consistency", "topic_id", "max_bytes", "one_partition")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
     READ_OFFSET_FIELD_NUMBER: _ClassVar[int]
     CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
+    ONE_PARTITION_FIELD_NUMBER: _ClassVar[int]
     topic: str
     keys: _containers.RepeatedScalarFieldContainer[bytes]
     read_offset: int
     consistency: _record_pb2.ReadConsistency
     topic_id: int
     max_bytes: int
-    def __init__(self, topic: _Optional[str] = ..., keys: _Optional[_Iterable[bytes]] = ..., read_offset: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., max_bytes: _Optional[int] = ...) -> None: ...
+    one_partition: bool
+    def __init__(self, topic: _Optional[str] = ..., keys: _Optional[_Iterable[bytes]] = ..., read_offset: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., max_bytes: _Optional[int] = ..., one_partition: _Optional[bool] = ...) -> None: ...
 
 class GetLatestResponse(_message.Message):
     __slots__ = ("results", "read_offset", "topic_id", "partition", "snapshots")
