@@ -294,7 +294,8 @@ export class Service {
     if (serveWhole !== undefined && remote !== undefined) {
       // A request is forwarded only once. The other server tries again when it knows the partitions.
       if (context.origin.isForwarded) throw notLeader(topic.name, undefined);
-      return serveWhole(this.#wholeOf(topic, context, remote), request);
+      const whole = this.#wholeOf(topic, context, remote);
+      return whole.serve(request as TopicRequest, () => serveWhole(whole, request));
     }
     // Every server can serve such a request for the whole topic.
     if (target.orHere === true) return operation.serve(this.#node, request, context, "replica");

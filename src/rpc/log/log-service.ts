@@ -1,8 +1,6 @@
 import {
   CONSUME_RESPONSE_RECORDS_NUMBER,
   CONSUME_STREAM_RESPONSE_RECORDS_NUMBER,
-  GET_LATEST_RESPONSE_RESULTS_NUMBER,
-  LATEST_RECORD_RECORD_NUMBER,
   PRODUCE_REQUEST_RECORDS_NUMBER,
   PRODUCE_STREAM_REQUEST_BATCHES_NUMBER,
 } from "../../gen/fields.ts";
@@ -12,7 +10,6 @@ import {
   type ConsumeRequest,
   ConsumeRequestSchema,
   ConsumeStreamRequestSchema,
-  GetLatestRequestSchema,
   LogService,
 } from "../../gen/proglog/v1/log_service_pb.ts";
 import { ReadDirection } from "../../gen/proglog/v1/record_pb.ts";
@@ -24,8 +21,6 @@ import { APPEND, itemBytesOf, OPEN_PRODUCER } from "../../service/log/append.ts"
 import type { AppendPipeline, AppendStreamRequest } from "../../service/log/append-stream.ts";
 import { APPEND_STREAM, allowBatch, numbered } from "../../service/log/append-stream.ts";
 import { idOfIdempotencyKey } from "../../service/log/idempotency-key.ts";
-import type { LatestRequest, LatestResult } from "../../service/log/latest.ts";
-import { READ_LATEST } from "../../service/log/latest.ts";
 import type { ReadRequest, ReadResult } from "../../service/log/read.ts";
 import { READ, READ_VALUE } from "../../service/log/read.ts";
 import type { Selection } from "../../service/log/selection.ts";
@@ -43,9 +38,7 @@ import {
   toConsistency,
   toHeartbeatMs,
   toMilliseconds,
-  toOffsetValue,
   toStart,
-  toTopicRequest,
 } from "../fields.ts";
 import { encodeAppend } from "../forward/grpc-remote-log.ts";
 import { limitForJson, messages, withLeaderHint } from "../message-method.ts";
@@ -61,12 +54,12 @@ import type {
   UnaryMethod,
 } from "../method.ts";
 import { ONE, recordsAt } from "../record-count.ts";
+import { GET_LATEST_METHOD } from "./get-latest.ts";
 import { LIST_KEYS_METHOD } from "./list-keys.ts";
 import { ProduceScanner, toAppendRequest } from "./produce-request.ts";
 import type { ResponseExtras } from "./responses.ts";
 import {
   encodeConsumeResponse,
-  encodeLatestResponse,
   encodeProduceResponse,
   encodeProduceStreamResponse,
   SharedResponses,
@@ -90,7 +83,7 @@ export function logService(limits: RequestLimits) {
     ),
     consume: CONSUME,
     consumeStream: consumeStream(),
-    getLatest: GET_LATEST,
+    getLatest: GET_LATEST_METHOD,
     listKeys: LIST_KEYS_METHOD,
   } satisfies Record<string, Method>;
 }
@@ -311,26 +304,6 @@ class TailMessages implements MessageSource {
     return this.#shared?.encode(slice, extras) ?? encodeConsumeResponse(slice, extras ?? {});
   };
 }
-
-const GET_LATEST: UnaryMethod<LatestRequest, LatestResult> = {
-  kind: "unary",
-  operation: READ_LATEST,
-  decode(body, call) {
-    const message = readRequest(GetLatestRequestSchema, body);
-    const { keys, readOffset, maxBytes: bytesMax } = message;
-    return {
-      ...toTopicRequest(message),
-      keys,
-      bytesMax,
-      sizes: sizesFor(call),
-      consistency: toConsistency(message.consistency),
-      readOffset: readOffset === undefined ? undefined : toOffsetValue(readOffset),
-    };
-  },
-  encode: encodeLatestResponse,
-  toForward: (body, { bytesMax }, call) => limitForJson(body, bytesMax, call),
-  countRelayed: recordsAt(GET_LATEST_RESPONSE_RESULTS_NUMBER, LATEST_RECORD_RECORD_NUMBER),
-};
 
 /** `log.v1.Log`, the API of proglog-rs, over the values of the topic `default`. */
 export function proglogRsService(): Readonly<Record<string, Method>> {

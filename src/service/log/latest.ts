@@ -41,9 +41,7 @@ const OF_KEYS: Rule<LatestRequest> = {
 export const LOOK_UP = operation(
   OF_KEYS,
   async (node, request: LatestRequest, context, need): Promise<LatestResult> => {
-    const empty = request.keys.findIndex((key) => key.length === 0);
-    if (empty >= 0)
-      throw fieldError(`keys[${empty}]`, "expected 1 to 1,024 bytes, got an empty key");
+    checkNoEmptyKey(request.keys);
     const topic = node.topicOf(request);
     if (need === "leader") await topic.confirm({ caller: context });
     if (need === "leader" && request.readOffset === undefined)
@@ -84,6 +82,12 @@ export const READ_LATEST: Operation<LatestRequest, LatestResult> = {
     return result;
   },
 };
+
+/** @throws FIELD_INVALID */
+export function checkNoEmptyKey(keys: readonly Uint8Array[]): void {
+  const empty = keys.findIndex((key) => key.length === 0);
+  if (empty >= 0) throw fieldError(`keys[${empty}]`, "expected 1 to 1,024 bytes, got an empty key");
+}
 
 /**
  * Call it when a key has no record before `readOffset`: compaction or erasure may have removed one because of a later record.

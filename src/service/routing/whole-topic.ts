@@ -1,6 +1,7 @@
-import { withMetadata } from "../../base/errors.ts";
+import { hasReason, type ProglogError, withMetadata } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { partitionName } from "../../base/partitions.ts";
+import { topicNotFound, topicReplaced } from "../../topics/definitions/errors.ts";
 import type { PartitionedTopic } from "../../topics/records/partitioning.ts";
 import type { RequestContext } from "../context.ts";
 import type { RemoteLog } from "../log/remote-log.ts";
@@ -45,6 +46,29 @@ export class WholeTopic {
     this.context = context;
     this.remote = remote;
     this.#route = route;
+  }
+
+  /**
+   * Runs `serveWhole`. The parts have the topic's ID instead of the caller's, so this checks the latter, and notices when this
+   * server has split the request by the partitions of a deleted topic.
+   * @throws TOPIC_NOT_FOUND, after which the service routes the request again
+   */
+  async serve<Result>(
+    { topicId = 0 }: TopicRequest,
+    serve: () => Promise<Result>,
+  ): Promise<Result> {
+    const { id, name, partitionCount } = this.topic;
+    try {
+      if (topicId > id + partitionCount) throw topicReplaced(name, id, topicId);
+      return await serve();
+    } catch (thrown) {
+      const isReplaced =
+        hasReason(thrown, "TOPIC_REPLACED") || hasReason(thrown, "TOPIC_NOT_FOUND");
+      if (!isReplaced || (thrown as ProglogError).metadata["outcome"] === "unknown") throw thrown;
+      const { view } = this.node;
+      await view.confirmCatalogue({ caller: this.context });
+      throw view.partitioned(name)?.id === id ? thrown : topicNotFound(name);
+    }
   }
 
   /**

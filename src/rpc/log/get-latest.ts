@@ -1,0 +1,61 @@
+import { create, toBinary } from "@bufbuild/protobuf";
+import { ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
+import {
+  GET_LATEST_RESPONSE_RESULTS_NUMBER,
+  GET_LATEST_RESPONSE_RESULTS_TAG,
+  LATEST_RECORD_RECORD_NUMBER,
+} from "../../gen/fields.ts";
+import {
+  GetLatestRequestSchema,
+  GetLatestResponseSchema,
+} from "../../gen/proglog/v1/log_service_pb.ts";
+import type { LatestRequest } from "../../service/log/latest.ts";
+import { GET_LATEST, type WholeLatestResult } from "../../service/log/whole/latest.ts";
+import { encodedOf } from "../calls/envelope.ts";
+import { readRequest } from "../check-request.ts";
+import { toConsistency, toOffsetValue, toTopicRequest } from "../fields.ts";
+import { limitForJson } from "../message-method.ts";
+import type { Encoded, UnaryMethod } from "../method.ts";
+import { recordsAt } from "../record-count.ts";
+import { encodeHeld } from "./held-records.ts";
+import { encodeLatestResponse, sizesFor } from "./responses.ts";
+
+/** LogService.GetLatest. */
+export const GET_LATEST_METHOD: UnaryMethod<LatestRequest, WholeLatestResult> = {
+  kind: "unary",
+  operation: GET_LATEST,
+  decode(body, call) {
+    const message = readRequest(GetLatestRequestSchema, body);
+    const { keys, readOffset, maxBytes: bytesMax } = message;
+    return {
+      ...toTopicRequest(message),
+      keys,
+      bytesMax,
+      onePartition: message.onePartition,
+      sizes: sizesFor(call),
+      consistency: toConsistency(message.consistency),
+      readOffset: readOffset === undefined ? undefined : toOffsetValue(readOffset),
+    };
+  },
+  encode: (result) =>
+    result.whole ? encodeWhole(result.whole, result.topicId) : encodeLatestResponse(result),
+  toForward: (body, { bytesMax }, call) => limitForJson(body, bytesMax, call),
+  countRelayed: recordsAt(GET_LATEST_RESPONSE_RESULTS_NUMBER, LATEST_RECORD_RECORD_NUMBER),
+};
+
+/** `LatestRecord.record` has the same tag as `ConsumeResponse.records`. */
+function encodeWhole(whole: NonNullable<WholeLatestResult["whole"]>, topicId: number): Encoded {
+  const message = new ByteWriter();
+  for (const record of whole.records)
+    message.u8(GET_LATEST_RESPONSE_RESULTS_TAG).sized(record ? encodeHeld(record) : EMPTY_BYTES);
+  const rest = create(GetLatestResponseSchema, {
+    topicId: BigInt(topicId),
+    snapshots: whole.snapshots.map((one) => ({
+      partition: one.partition,
+      topicId: BigInt(one.topicId),
+      readOffset: BigInt(one.readOffset),
+      keyNumbers: [...one.keyNumbers],
+    })),
+  });
+  return encodedOf(message.raw(toBinary(GetLatestResponseSchema, rest)).finish());
+}
