@@ -8,13 +8,7 @@ import { partitionOfId, partitionOfKey } from "../../../src/base/partitions.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { Partitioning, TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { CLUSTER_TOPIC_NAME } from "../../../src/topics/definitions/names.ts";
-import {
-  COUNT,
-  failsWith,
-  keysIn,
-  type PartitionedClients,
-  simulated,
-} from "./partitioned-clients.ts";
+import { COUNT, keysIn, type PartitionedClients, simulated } from "./partitioned-clients.ts";
 
 // Goal: a server whose cluster metadata is behind does not route a request by the partitions of a deleted topic.
 // Method: the server's disk stalls until the requests have been in flight for a while.
@@ -53,7 +47,16 @@ test("a read by key is not served by one partition of a topic that is now partit
     const settings = { partitions: COUNT, partitioning: Partitioning.CLIENT };
     const { keys, log } = await createUnseen(world, "events", settings);
     const reads = keys.map((key) => log.getLatest({ topic: "events", keys: [Buffer.from(key)] }));
-    await Promise.all(reads.map((read) => failsWith(read, "PARTITION_REQUIRED")));
+    for (const { snapshots } of await Promise.all(reads)) assert.equal(snapshots.length, COUNT);
+    assert.ok(reads.length > 0);
+  }));
+
+test("a look-up of several partitions is not split by those of a deleted topic", () =>
+  simulated(1, 1, async (world) => {
+    const settings = { partitions: 2 * COUNT, partitioning: Partitioning.CLIENT };
+    const { keys, log } = await createUnseen(world, "events", settings);
+    const request = { topic: "events", keys: keys.map((key) => Buffer.from(key)) };
+    assert.equal((await log.getLatest(request)).snapshots.length, 2 * COUNT);
   }));
 
 test("keys and record IDs reach their partitions in a topic that now has another number of them", () =>
