@@ -2,6 +2,7 @@ import { concat, EMPTY_BYTES } from "../base/bytes.ts";
 import {
   CONSUMED_RECORD_APPEND_TIME_UNIX_US_TAG,
   CONSUMED_RECORD_OFFSET_TAG,
+  CONSUMED_RECORD_PARTITION_TAG,
   CONSUMED_RECORD_RECORD_TAG,
   HEADER_IS_NULL_TAG,
   HEADER_NAME_TAG,
@@ -34,6 +35,8 @@ export class ConsumedRecord {
   offset = 0;
   /** Microseconds since 1970. */
   appendTimeUs = 0;
+  /** Set only in a response that covers several partitions. */
+  partition: number | undefined;
   keyStart = 0;
   keyEnd = 0;
   valueStart = 0;
@@ -50,6 +53,7 @@ export class ConsumedRecord {
     this.bytes = bytes;
     this.offset = 0;
     this.appendTimeUs = 0;
+    this.partition = undefined;
     this.#recordStart = 0;
     this.#recordEnd = 0;
     this.keyStart = 0;
@@ -65,7 +69,8 @@ export class ConsumedRecord {
       else if (cursor.tag === CONSUMED_RECORD_RECORD_TAG) {
         this.#recordStart = cursor.start;
         this.#recordEnd = cursor.end;
-      }
+      } else if (cursor.tag === CONSUMED_RECORD_PARTITION_TAG)
+        this.partition = cursor.safeInteger();
     }
     this.#recordCursor();
     while (cursor.next()) {

@@ -15,6 +15,7 @@ import {
   CONSUME_STREAM_REQUEST_KEY_TAG,
   CONSUME_STREAM_REQUEST_LAST_RECORDS_TAG,
   CONSUME_STREAM_REQUEST_OFFSET_TAG,
+  CONSUME_STREAM_REQUEST_ONE_PARTITION_NUMBER,
   CONSUME_STREAM_REQUEST_REQUIRE_UNCOMPACTED_NUMBER,
   CONSUME_STREAM_REQUEST_TOPIC_ID_TAG,
   CONSUME_STREAM_REQUEST_TOPIC_TAG,
@@ -252,12 +253,11 @@ function silenceMsOf({ answerMs = 0 }: Pick<ReadOptions, "answerMs">): number {
   return Math.min(Math.max(answerMs || SILENCE_MS_MAX, SILENCE_MS_MIN), SILENCE_MS_MAX);
 }
 
-/** Encodes a ConsumeStreamRequest. */
+/** Encodes a ConsumeStreamRequest for one partition. If the name selects several, the refusal describes them. */
 export function encodeRequest(
   options: Omit<StreamOptions, "calls"> & { readonly calls: Pick<ReadCalls, "watchesSilence"> },
   { start, end, topicId, cleanOffset }: Position,
 ): Uint8Array {
-  const { key, isPrefix, isNewestFirst, requiresUncompacted } = options.selection ?? EVERYTHING;
   const writer = new ByteWriter().u8(CONSUME_STREAM_REQUEST_TOPIC_TAG).text(options.topic);
   if (start.offset !== undefined) writer.u8(CONSUME_STREAM_REQUEST_OFFSET_TAG).varint(start.offset);
   else if (start.lastRecords !== undefined)
@@ -273,12 +273,21 @@ export function encodeRequest(
       .u8(CONSUME_STREAM_REQUEST_HEARTBEAT_INTERVAL_TAG)
       .sized(encodeDuration(silenceMsOf(options) / 2));
   }
+  if (cleanOffset !== 0) writer.u8(CONSUME_STREAM_REQUEST_CLEAN_OFFSET_TAG).varint(cleanOffset);
+  encodeSelection(writer, options.selection ?? EVERYTHING);
+  return writer
+    .varint(CONSUME_STREAM_REQUEST_ONE_PARTITION_NUMBER << 3)
+    .u8(1)
+    .finish();
+}
+
+/** These fields are the same in a ConsumeRequest. */
+export function encodeSelection(writer: ByteWriter, selection: Selection): void {
+  const { key, isPrefix, isNewestFirst, requiresUncompacted } = selection;
   if (key.length > 0) writer.u8(CONSUME_STREAM_REQUEST_KEY_TAG).sized(key);
   if (isPrefix) writer.u8(CONSUME_STREAM_REQUEST_KEY_IS_PREFIX_TAG).u8(1);
   if (isNewestFirst) writer.u8(CONSUME_STREAM_REQUEST_DIRECTION_TAG).u8(NEWEST_FIRST);
-  if (cleanOffset !== 0) writer.u8(CONSUME_STREAM_REQUEST_CLEAN_OFFSET_TAG).varint(cleanOffset);
   // This tag has two bytes.
   if (requiresUncompacted)
     writer.varint(CONSUME_STREAM_REQUEST_REQUIRE_UNCOMPACTED_NUMBER << 3).u8(1);
-  return writer.finish();
 }

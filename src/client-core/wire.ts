@@ -1,4 +1,4 @@
-import { ByteWriter, MalformedBytesError } from "../base/bytes.ts";
+import { ByteWriter, MalformedBytesError, readVarint } from "../base/bytes.ts";
 import { DURATION_NANOS_TAG, DURATION_SECONDS_TAG } from "../gen/fields.ts";
 
 const WIRE_VARINT = 0;
@@ -121,9 +121,13 @@ export function encodeDuration(ms: number): Uint8Array {
 
 /** Returns the integer field with this tag, or 0 if the message has none. */
 export function numberIn(message: Uint8Array, tag: number): number {
+  return optionalNumberIn(message, tag) ?? 0;
+}
+
+export function optionalNumberIn(message: Uint8Array, tag: number): number | undefined {
   const field = new FieldCursor();
   field.reset(message);
-  let found = 0;
+  let found: number | undefined;
   while (field.next()) if (field.tag === tag) found = field.safeInteger();
   return found;
 }
@@ -136,6 +140,19 @@ export function contentsOf(message: Uint8Array, tag: number): Uint8Array[] {
   while (field.next())
     if (field.tag === tag) contents.push(message.subarray(field.start, field.end));
   return contents;
+}
+
+/** Returns the text field with this tag, or "" if the message has none. */
+export function textIn(message: Uint8Array, tag: number): string {
+  return new TextDecoder().decode(contentsOf(message, tag).at(-1));
+}
+
+/** Decodes the content of a repeated integer field. */
+export function decodePacked(packed: Uint8Array): number[] {
+  const numbers: number[] = [];
+  for (const found = { value: 0, next: 0 }; found.next < packed.length; numbers.push(found.value))
+    readVarint(packed, found.next, found);
+  return numbers;
 }
 
 /** Encodes the content of a repeated integer field. */
