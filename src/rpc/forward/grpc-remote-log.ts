@@ -7,6 +7,7 @@ import {
   toBinary,
 } from "@bufbuild/protobuf";
 import { ByteWriter } from "../../base/bytes.ts";
+import { formatCursor } from "../../base/cursor.ts";
 import {
   CONSUME_RESPONSE_RECORDS_NUMBER,
   CONSUMED_RECORD_APPEND_TIME_UNIX_US_NUMBER,
@@ -28,7 +29,7 @@ import type { AppendRequest } from "../../service/log/append.ts";
 import type { LatestRequest, LatestResult } from "../../service/log/latest.ts";
 import type { ReadRequest, ReadResult } from "../../service/log/read.ts";
 import type { RemoteLog } from "../../service/log/remote-log.ts";
-import type { Selection, Start } from "../../service/log/selection.ts";
+import type { End, Selection, Start } from "../../service/log/selection.ts";
 import type { RecordSlice } from "../../service/log/slices.ts";
 import { measureStored, sliceOf } from "../../service/log/slices.ts";
 import type { TailRequest, TailResult } from "../../service/log/tail.ts";
@@ -224,7 +225,16 @@ function toSelectionFields(selection: Selection) {
     direction: selection.isNewestFirst ? ReadDirection.NEWEST_FIRST : ReadDirection.UNSPECIFIED,
     requireUncompacted: selection.requiresUncompacted === true,
     cleanOffset: BigInt(selection.cleanOffset),
+    includeOpenTransactions: selection.includesOpen === true,
+    cursor: selection.cursor === undefined ? "" : formatCursor(selection.cursor),
+    end: toEndField(selection.end),
   };
+}
+
+function toEndField(end: End | undefined): ConsumeRequest["end"] {
+  if (end === undefined) return { case: undefined };
+  if (end.at === "time") return { case: "endTimeUnixUs", value: BigInt(end.timeUs) };
+  return { case: "endCursor", value: formatCursor(end.cursor) };
 }
 
 export function toStartField(start: Start | undefined): ConsumeRequest["start"] {
@@ -239,8 +249,10 @@ function decodeRead(
   response: Uint8Array,
 ): ReadResult {
   const { items, rest } = splitRepeated(response, CONSUME_RESPONSE_RECORDS_NUMBER);
-  const { resumeOffset, highWatermark, topicId, cleanOffset } = fromBinary(desc, rest);
-  const slice = toSlice(response, items, Number(resumeOffset), Number(highWatermark));
+  const fields = fromBinary(desc, rest);
+  const { resumeOffset, highWatermark, topicId, cleanOffset, cursor, startCursor } = fields;
+  const records = toSlice(response, items, Number(resumeOffset), Number(highWatermark));
+  const slice = { ...records, cursor, isAtEnd: fields.atEnd, startCursor };
   return { slice, topicId: Number(topicId), cleanOffset: Number(cleanOffset) };
 }
 

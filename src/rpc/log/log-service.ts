@@ -33,13 +33,7 @@ import { encodeRecords } from "../../topics/records/record.ts";
 import type { Acknowledgement } from "../../topics/topics.ts";
 import type { Call } from "../calls/call.ts";
 import { readRequest } from "../check-request.ts";
-import {
-  toClampedInteger,
-  toConsistency,
-  toHeartbeatMs,
-  toMilliseconds,
-  toStart,
-} from "../fields.ts";
+import { toConsistency, toHeartbeatMs, toMilliseconds } from "../fields.ts";
 import { encodeAppend } from "../forward/grpc-remote-log.ts";
 import { limitForJson, messages, withLeaderHint } from "../message-method.ts";
 import { ANNOTATED_RECORD_BYTES, withIds } from "../messages/record-options.ts";
@@ -56,6 +50,7 @@ import type {
 import { ONE, recordsAt } from "../record-count.ts";
 import { GET_LATEST_METHOD } from "./get-latest.ts";
 import { LIST_KEYS_METHOD } from "./list-keys.ts";
+import { toPlaces } from "./places.ts";
 import { ProduceScanner, toAppendRequest } from "./produce-request.ts";
 import type { ResponseExtras } from "./responses.ts";
 import {
@@ -196,15 +191,13 @@ function toSelection(
     throw fieldError("key", "a value is required when key_is_prefix is set");
   return {
     topic: message.topic,
-    topicId: Number(message.topicId),
-    start: toStart(message.start),
+    ...toPlaces(message),
+    onePartition: message.onePartition,
     consistency: toConsistency(message.consistency),
     key,
     isPrefix: message.keyIsPrefix,
     isNewestFirst: direction === ReadDirection.NEWEST_FIRST,
-    includesOpen: message.includeOpenTransactions,
     requiresUncompacted: message.requireUncompacted,
-    cleanOffset: toClampedInteger(message.cleanOffset),
     sizes,
     isFiltered: key.length > 0 || direction !== ReadDirection.UNSPECIFIED,
   };

@@ -1,17 +1,21 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import { ByteWriter, readU32, varintSize, viewOf, writeVarint } from "../../base/bytes.ts";
 import {
+  CONSUME_RESPONSE_AT_END_NUMBER,
   CONSUME_RESPONSE_CLEAN_OFFSET_TAG,
+  CONSUME_RESPONSE_CURSOR_NUMBER,
   CONSUME_RESPONSE_FILTERED_BY_PREFIX_TAG,
   CONSUME_RESPONSE_FILTERED_TAG,
   CONSUME_RESPONSE_HIGH_WATERMARK_TAG,
   CONSUME_RESPONSE_PARTITION_TAG,
   CONSUME_RESPONSE_RECORDS_TAG,
   CONSUME_RESPONSE_RESUME_OFFSET_TAG,
+  CONSUME_RESPONSE_START_CURSOR_NUMBER,
   CONSUME_RESPONSE_TOPIC_ID_TAG,
   CONSUME_STREAM_RESPONSE_HEARTBEAT_INTERVAL_TAG,
   CONSUMED_RECORD_APPEND_TIME_UNIX_US_TAG,
   CONSUMED_RECORD_OFFSET_TAG,
+  CONSUMED_RECORD_PARTITION_TAG,
   CONSUMED_RECORD_RECORD_TAG,
   DUPLICATE_RECORD_INDEX_TAG,
   DUPLICATE_RECORD_OFFSET_TAG,
@@ -35,7 +39,12 @@ import { Durability } from "../../gen/proglog/v1/record_pb.ts";
 import { copyBytes, partOf } from "../../platform/copy-bytes.ts";
 import { CONSUME_BYTES_MAX, CONSUME_JSON_BYTES_MAX } from "../../service/limits.ts";
 import type { LatestResult } from "../../service/log/latest.ts";
-import type { Measure, MeasuredRun, RecordSlice } from "../../service/log/slices.ts";
+import {
+  type Measure,
+  type MeasuredRun,
+  PARTITION_FIELD_BYTES,
+  type RecordSlice,
+} from "../../service/log/slices.ts";
 import type { RecordRun } from "../../topics/records/reads.ts";
 import { findRecordFault, headerCountOf } from "../../topics/records/record.ts";
 import type { Acknowledgement } from "../../topics/topics.ts";
@@ -60,10 +69,10 @@ import { writeVarintField } from "../protobuf.ts";
  *     ProduceResponse        [first_offset] [last_offset] [append_time_unix_us] [durability] [duplicate] partition
  *                            [has_limited_group], then [index] [offset] for each duplicate record
  *     ProduceStreamResponse  a ProduceResponse for each batch
- *     ConsumedRecord         [offset] [append_time_unix_us] record
+ *     ConsumedRecord         [offset] [append_time_unix_us] record, and partition in a slice of several
  *     ConsumeResponse        a ConsumedRecord for each record, then
  *                            [resume_offset] [high_watermark] [topic_id] [filtered] [clean_offset] partition
- *                            [filtered_by_prefix]
+ *                            [filtered_by_prefix] [cursor] [at_end] [start_cursor]
  *     ConsumeStreamResponse  the fields of ConsumeResponse, with the same tags, then [heartbeat_interval]
  */
 
@@ -144,6 +153,18 @@ function writePartition(target: Uint8Array, at: number, tag: number, partition?:
 /** The fields after the records are at most six numbers of 53 bits, the interval's tag and size, two flags and the partition. */
 const REST_BYTES_MAX = 6 * 9 + 2 + 2 * 2 + PARTITION_BYTES_MAX;
 
+/** The tags of these fields have two bytes. */
+const CURSOR_TAG = (CONSUME_RESPONSE_CURSOR_NUMBER << 3) | 2;
+const AT_END_TAG = CONSUME_RESPONSE_AT_END_NUMBER << 3;
+const START_CURSOR_TAG = (CONSUME_RESPONSE_START_CURSOR_NUMBER << 3) | 2;
+/** Their tags, the flag, and the lengths of the two cursors. */
+const CURSOR_FIELDS_BYTES_MAX = 3 * 2 + 1 + 2 * 3;
+
+/** The most bytes that {@link writeRest} writes. */
+function restBytesOf({ cursor = "", startCursor = "" }: RecordSlice): number {
+  return REST_BYTES_MAX + CURSOR_FIELDS_BYTES_MAX + cursor.length + startCursor.length;
+}
+
 /** Fields that only some responses have. */
 export interface ResponseExtras {
   readonly topicId?: number;
@@ -161,7 +182,7 @@ export interface ResponseExtras {
 export function encodeConsumeResponse(slice: RecordSlice, extras: ResponseExtras): Encoded {
   const own = ownRunOf(slice);
   const bytes =
-    own?.run.bytes ?? new Uint8Array(ENVELOPE_HEADER_BYTES + roomFor(slice) + REST_BYTES_MAX);
+    own?.run.bytes ?? new Uint8Array(ENVELOPE_HEADER_BYTES + roomFor(slice) + restBytesOf(slice));
   let at = ENVELOPE_HEADER_BYTES;
   // Nothing is copied that does not move. The records in the buffer are lost.
   if (own !== undefined) at = moveBodies(bytes, at, own, 0);
@@ -208,11 +229,13 @@ export function encodeLatestResponse(result: LatestResult): Encoded {
 }
 
 /** The run, if the response can be made in its buffer, as for nearly all that were read from disk. */
-function ownRunOf({ runs, byteLength }: RecordSlice): MeasuredRun | undefined {
+function ownRunOf(slice: RecordSlice): MeasuredRun | undefined {
+  const { runs, byteLength } = slice;
   const [first] = runs;
-  if (first?.run.isOwn !== true || runs.length > 1) return undefined;
+  if (first?.run.isOwn !== true || runs.length > 1 || first.partition !== undefined)
+    return undefined;
   const isBehind = ENVELOPE_HEADER_BYTES + first.measure.shiftMax <= 0;
-  const hasRoom = ENVELOPE_HEADER_BYTES + byteLength + REST_BYTES_MAX <= first.run.bytes.length;
+  const hasRoom = ENVELOPE_HEADER_BYTES + byteLength + restBytesOf(slice) <= first.run.bytes.length;
   return isBehind && hasRoom ? first : undefined;
 }
 
@@ -222,7 +245,7 @@ function roomFor({ runs }: RecordSlice): number {
   let room = 0;
   for (const run of runs) {
     room = Math.max(room, start + bufferBytesFor(run));
-    start += run.measure.byteLength;
+    start += run.measure.byteLength + partitionBytesOf(run);
   }
   return room;
 }
@@ -252,7 +275,7 @@ export class SharedResponses {
     const { answer } = shared.first;
     if (extras === undefined && highWatermark === shared.first.highWatermark) return answer;
     const records = bytesOf(answer).subarray(0, shared.measure.byteLength);
-    const rest = new Uint8Array(REST_BYTES_MAX);
+    const rest = new Uint8Array(restBytesOf(slice));
     const restBytes = writeRest(rest, 0, slice, extras ?? {});
     return {
       parts: [records, rest.slice(0, restBytes)],
@@ -291,6 +314,9 @@ function writeRest(
   at = writeVarintField(target, at, CONSUME_RESPONSE_CLEAN_OFFSET_TAG, cleanOffset);
   at = writePartition(target, at, CONSUME_RESPONSE_PARTITION_TAG, partition);
   at = writeVarintField(target, at, CONSUME_RESPONSE_FILTERED_BY_PREFIX_TAG, isPrefix ? 1 : 0);
+  at = writeCursor(target, at, CURSOR_TAG, slice.cursor);
+  if (slice.isAtEnd === true) at = writeVarint(target, writeVarint(target, at, AT_END_TAG), 1);
+  at = writeCursor(target, at, START_CURSOR_TAG, slice.startCursor);
   if (heartbeatMs === undefined) return at;
   const { seconds, nanos } = toDuration(heartbeatMs);
   const content = at + 2;
@@ -299,6 +325,15 @@ function writeRest(
   target[at] = CONSUME_STREAM_RESPONSE_HEARTBEAT_INTERVAL_TAG;
   target[at + 1] = end - content;
   return end;
+}
+
+/** A cursor is ASCII. @returns the place after it */
+function writeCursor(target: Uint8Array, start: number, tag: number, cursor = ""): number {
+  if (cursor === "") return start;
+  const at = writeVarint(target, writeVarint(target, start, tag), cursor.length);
+  for (let place = 0; place < cursor.length; place += 1)
+    target[at + place] = cursor.charCodeAt(place);
+  return at + cursor.length;
 }
 
 /** A tag, and a varint of 8 bytes: the longest there is. */
@@ -347,9 +382,15 @@ export function encodeConsumed(run: MeasuredRun): Uint8Array {
 }
 
 /** Bytes of the buffer that {@link writeConsumed} needs: the length of the records in the response, or a bit more. */
-export function bufferBytesFor({ run, measure }: MeasuredRun): number {
-  const { count, byteLength, shiftMax } = measure;
-  return count === 0 ? 0 : Math.max(byteLength, shiftMax + run.ends[count - 1]!);
+export function bufferBytesFor(measured: MeasuredRun): number {
+  const { count, byteLength, shiftMax } = measured.measure;
+  if (count === 0) return 0;
+  const bytes = Math.max(byteLength, shiftMax + measured.run.ends[count - 1]!);
+  return bytes + partitionBytesOf(measured);
+}
+
+function partitionBytesOf({ partition, measure }: MeasuredRun): number {
+  return partition === undefined ? 0 : measure.count * PARTITION_FIELD_BYTES;
 }
 
 /**
@@ -377,12 +418,13 @@ export function writeConsumed(target: Uint8Array, start: number, measured: Measu
 function moveBodies(
   target: Uint8Array,
   start: number,
-  { run, measure }: MeasuredRun,
+  { run, measure, partition }: MeasuredRun,
   shift: number,
 ): number {
   const { starts, ends, offsets, appendTimesUs } = run;
   const { count } = measure;
   const time = new TimeField(target);
+  const partitionBytes = partition === undefined ? 0 : 1 + varintSize(partition);
   let offsetSize = 1;
   let offsetLimit = 128;
   let at = start;
@@ -395,13 +437,16 @@ function moveBodies(
     const length = ends[index]! - bodyStart;
     const offsetBytes = offset === 0 ? 0 : 1 + offsetSize;
     target[at] = CONSUME_RESPONSE_RECORDS_TAG;
-    at = writeVarint(target, at + 1, offsetBytes + time.size + 1 + varintSize(length) + length);
+    const size = offsetBytes + time.size + 1 + varintSize(length) + length + partitionBytes;
+    at = writeVarint(target, at + 1, size);
     at = writeVarintField(target, at, CONSUMED_RECORD_OFFSET_TAG, offset);
     at = time.write(at);
     target[at] = CONSUMED_RECORD_RECORD_TAG;
     at = writeVarint(target, at + 1, length);
     target.copyWithin(at, bodyStart + shift, bodyStart + shift + length);
     at += length;
+    if (partitionBytes > 0)
+      at = writePartition(target, at, CONSUMED_RECORD_PARTITION_TAG, partition);
   }
   return at;
 }

@@ -9,7 +9,12 @@ export async function readNewestFirst(
   before: number,
   limits: SliceLimits,
 ): Promise<RecordSlice> {
-  return toNewestFirst(records, await records.readBack(before, limits), limits);
+  const { recordsMax } = limits;
+  // One more record shows whether this response is the last.
+  const run = await records.readBack(before, { ...limits, recordsMax: recordsMax + 1 });
+  if (run.count <= recordsMax) return toNewestFirst(records, run, limits);
+  const resumeOffset = elementAt(run.offsets, recordsMax - 1);
+  return toNewestFirst(records, { ...run, count: recordsMax, resumeOffset }, limits);
 }
 
 /** As {@link readNewestFirst}, for a run that was read already. */

@@ -5,19 +5,16 @@ import { valueOfRecord } from "../../topics/records/record.ts";
 import type { Partition } from "../../topics/topics.ts";
 import { WHOLE_TOPIC } from "../access/topic-use.ts";
 import type { RequestContext } from "../context.ts";
-import {
-  CONSUME_RECORDS_DEFAULT,
-  CONSUME_RECORDS_MAX,
-  CONSUME_WAIT_MS_MAX,
-  toCount,
-} from "../limits.ts";
+import { toCount } from "../limits.ts";
 import type { Operation, TopicRequest } from "../operation.ts";
 import { FROM_REPLICA, withUse } from "../operation.ts";
 import { traceDelivery } from "../tracing.ts";
+import { cutAt, lastCountOf, recordsMaxOf, waitMsOf } from "./bounds.ts";
 import { DeletionWatch } from "./deletion-watch.ts";
 import { LiveList } from "./live-list.ts";
 import { longPoll } from "./long-poll.ts";
 import { readNewestFirst } from "./newest-first.ts";
+import { type PlacedRead, placeIn } from "./places.ts";
 import type { Selection } from "./selection.ts";
 import { BY_SELECTION, resolveStart, selectorOf, sourceOf } from "./selection.ts";
 import type { RecordSlice } from "./slices.ts";
@@ -33,6 +30,7 @@ export interface ReadRequest extends Selection {
 }
 
 export interface ReadResult {
+  /** It has a `cursor` and `isAtEnd`. */
   readonly slice: RecordSlice;
   readonly topicId: number;
   /** Absent unless the topic is partitioned. */
@@ -40,8 +38,6 @@ export interface ReadResult {
   /** The reader passes it back with its next request. */
   readonly cleanOffset: number;
 }
-
-const RECORD_COUNTS = { fallback: CONSUME_RECORDS_DEFAULT, max: CONSUME_RECORDS_MAX };
 
 /**
  * Reads the records of one response. By default, a response that reaches the end has everything that was acknowledged before
@@ -51,18 +47,19 @@ const RECORD_COUNTS = { fallback: CONSUME_RECORDS_DEFAULT, max: CONSUME_RECORDS_
 export const READ: Operation<ReadRequest, ReadResult> = {
   ...BY_SELECTION,
 
-  async serve(node, request, context, need) {
-    const topic = node.topicOf(request);
-    const read = (mustSeeAll: boolean) => readPage(topic, request, context, need, mustSeeAll);
+  async serve(node, given, context, need) {
+    const topic = node.topicOf(given);
+    const placed = placeIn(topic, given);
+    const { request, bound } = placed;
+    const read = (mustSeeAll: boolean) => readPage(topic, placed, context, need, mustSeeAll);
     const { consistency, isNewestFirst, key, start, waitMs } = request;
     if (consistency !== undefined || isNewestFirst || start?.at === "last")
       return await read(false);
     if (start?.at === "time") return await read(true);
     const { firstOffset, nextOffset } = topic.status();
     const lag = nextOffset - Number(start?.offset ?? firstOffset);
-    if (lag <= 0 && waitMs > 0) return await read(false);
-    if (key.length > 0 || lag <= toCount(request.recordsMax, RECORD_COUNTS))
-      return await read(true);
+    if (lag <= 0 && waitMs > 0 && bound === undefined) return await read(false);
+    if (key.length > 0 || lag <= recordsMaxOf(request)) return await read(true);
     const page = await read(false);
     // With gaps in the offsets, a page can reach further than its number of records suggests.
     return page.slice.resumeOffset < page.slice.highWatermark ? page : await read(true);
@@ -77,7 +74,7 @@ export const READ: Operation<ReadRequest, ReadResult> = {
 /** @param mustSeeAll see {@link resolveStart} */
 async function readPage(
   topic: Partition,
-  request: ReadRequest,
+  { request, bound, cursorAt }: PlacedRead<ReadRequest>,
   context: RequestContext,
   need: TopicNeed,
   mustSeeAll: boolean,
@@ -86,21 +83,25 @@ async function readPage(
   const partition = topic.partition?.index;
   const max = context.responseBytesMax(request.sizes.answerBytesMax);
   const limits = {
-    recordsMax: toCount(request.recordsMax, RECORD_COUNTS),
+    recordsMax: recordsMaxOf(request),
     bytesMax: toCount(request.bytesMax, { fallback: max, max }),
+    endOffset: bound?.offset,
     measure: request.sizes.measure,
   };
   const source = sourceOf(topic, request, context);
   const offset = await resolveStart(topic, request, context, need, mustSeeAll);
   const deletions = new DeletionWatch(topic, request, offset);
+  const { isNewestFirst, start } = request;
   let slice: RecordSlice;
-  if (request.isNewestFirst) {
+  let isCut: boolean;
+  if (isNewestFirst) {
     const records = topic.select(selectorOf(request, context));
     slice = await context.reserving(() =>
       readNewestFirst(records, offset, { ...limits, waiter: context }),
     );
+    [slice, isCut] = cutAt(bound, slice, offset, request);
   } else {
-    const waitMs = Math.min(request.waitMs, CONSUME_WAIT_MS_MAX);
+    const waitMs = waitMsOf(request, context);
     const isSearch = request.key.length > 0;
     const isConfirmed = mustSeeAll || need === "leader";
     const acceptsStale = waitMs === 0 && (request.consistency === "replica" || isConfirmed);
@@ -116,11 +117,23 @@ async function readPage(
       replica: acceptsStale ? undefined : topic,
     });
     deletions.check(offset);
+    [slice, isCut] = cutAt(bound, slice, offset, request);
     if (list !== undefined) slice = await list.pass(slice);
   }
   traceDelivery(context, slice);
-  const { cleanOffset = deletions.cleanOffset } = slice;
-  return { slice, topicId: topic.info.id, partition, cleanOffset };
+  const { cleanOffset = deletions.cleanOffset, highWatermark, recordCount, resumeOffset } = slice;
+  const isAtEnd = isNewestFirst
+    ? resumeOffset === 0 || recordCount === lastCountOf(request)
+    : resumeOffset >= highWatermark;
+  const began = start?.at === "offset" ? Number(start.offset) : offset;
+  const positions = {
+    cursor: cursorAt({ offset: resumeOffset, cleanOffset }),
+    isAtEnd: isAtEnd || isCut,
+    startCursor: isNewestFirst
+      ? cursorAt({ offset: began, cleanOffset: request.cleanOffset || cleanOffset })
+      : undefined,
+  };
+  return { slice: { ...slice, ...positions }, topicId: topic.info.id, partition, cleanOffset };
 }
 
 interface ValueRequest extends TopicRequest {

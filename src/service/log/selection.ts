@@ -1,3 +1,4 @@
+import type { Cursor } from "../../base/cursor.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { ERASE_OFF } from "../../base/setting-definitions.ts";
 import type { TopicNeed } from "../../cluster/cluster-view.ts";
@@ -26,6 +27,11 @@ export type Start =
   | Exclude<StartPlace, { readonly at: "first" | "offset" }>
   | { readonly at: "offset"; readonly offset: number | bigint };
 
+/** Where a read ends: a position between two records, in either direction. */
+export type End =
+  | { readonly at: "time"; readonly timeUs: number }
+  | { readonly at: "cursor"; readonly cursor: Cursor };
+
 export interface StartRequest extends TopicRequest {
   /** Undefined begins at the first record, or at the last one when reading newest first. */
   readonly start: Start | undefined;
@@ -33,6 +39,9 @@ export interface StartRequest extends TopicRequest {
 
 /** Which records a read or a tail returns. */
 export interface Selection extends StartRequest, ConsistentRead {
+  /** With a cursor, `start`, `cleanOffset` and `topicId` are unset. `places.ts` finds them for each partition. */
+  readonly cursor?: Cursor | undefined;
+  readonly end?: End | undefined;
   /** An empty key selects all records. */
   readonly key: Uint8Array;
   /** Selects every key that begins with `key`. */
@@ -53,8 +62,8 @@ export const BY_SELECTION: Rule<Selection> = {
     isPrefix ? useOfPrefix(key) : useOfKeys([key]),
   ),
   partitionOf: ({ key, isPrefix }, topic) => (isPrefix ? undefined : partitionOfKeys([key], topic)),
-  targetOf({ topic, start, isNewestFirst, consistency, key }) {
-    const isFromEnd = start === undefined ? isNewestFirst : start.at === "last";
+  targetOf({ topic, start, cursor, isNewestFirst, consistency, key }) {
+    const isFromEnd = start === undefined ? isNewestFirst && !cursor : start.at === "last";
     const need = consistency ?? (isFromEnd ? "leader" : "replica");
     return { topic, need, isByKey: key.length > 0 };
   },
@@ -137,7 +146,9 @@ export function placeOf(
   start: Start | undefined,
   isNewestFirst = false,
 ): StartPlace {
-  if (start === undefined) return isNewestFirst ? { at: "last", count: 0 } : { at: "first" };
+  if (isNewestFirst && (start === undefined || start.at === "last"))
+    return { at: "last", count: 0 };
+  if (start === undefined) return { at: "first" };
   if (start.at !== "offset") return start;
   // The older records may have been trimmed since the previous read, in which case nothing is left.
   if (isNewestFirst && start.offset < source.status().firstOffset) return { at: "first" };

@@ -36,12 +36,21 @@ export interface RecordSlice {
   readonly highWatermark: number;
   /** Set for a read that continues a list, whose value changes with each slice. See `live-list.ts`. */
   readonly cleanOffset?: number;
+  /** These three are the fields of `ConsumeResponse`. */
+  readonly cursor?: string | undefined;
+  readonly isAtEnd?: boolean | undefined;
+  readonly startCursor?: string | undefined;
 }
 
 export interface MeasuredRun {
   readonly run: RecordRun;
   readonly measure: Measure;
+  /** Set for all runs of a slice that covers several partitions. Each record then takes {@link PARTITION_FIELD_BYTES} more. */
+  readonly partition?: number | undefined;
 }
+
+/** The most by which its partition enlarges a record in a response. No `Measure` includes it. */
+export const PARTITION_FIELD_BYTES = 4;
 
 /** The records of `run` that fit into one response. */
 export function sliceOf(run: RecordRun, limits: SliceLimits, highWatermark: number): RecordSlice {

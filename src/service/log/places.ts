@@ -1,0 +1,124 @@
+/* Checks that a cursor belongs to a topic, and finds the places in its partitions that the cursor stands for (ADR 106). */
+import { type Cursor, formatCursor, type PartitionPosition } from "../../base/cursor.ts";
+import { ProglogError } from "../../base/errors.ts";
+import { ownIdOf } from "../../base/generations.ts";
+import { allPartitions, partitionName, partitionOfKey } from "../../base/partitions.ts";
+import { type PartitionedTopic, partitionRequired } from "../../topics/records/partitioning.ts";
+import type { Partition } from "../../topics/topics.ts";
+import type { Bound } from "./bounds.ts";
+import type { End, Selection } from "./selection.ts";
+
+/** The fields of a selection that say where it starts in one partition. */
+export type PartitionStart = Required<
+  Pick<Selection, "start" | "cleanOffset" | "includesOpen" | "cursor">
+>;
+
+/** A read of one partition, without its cursors. */
+export interface PlacedRead<Request> {
+  /** It has a `start` instead of a cursor. */
+  readonly request: Request;
+  readonly bound: Bound | undefined;
+  /** Makes the cursor of a response. It keeps the positions that the request's cursor has for other partitions. */
+  readonly cursorAt: (position: PartitionPosition) => string;
+}
+
+/** Resolves the cursors of a request that one partition serves. @throws TOPIC_REPLACED */
+export function placeIn<Request extends Selection>(
+  topic: Partition,
+  request: Request,
+): PlacedRead<Request> {
+  const { cursor: given, end, isNewestFirst } = request;
+  const bound =
+    end?.at === "cursor" ? boundIn(...locate(topic, end.cursor)) : end && { timeUs: end.timeUs };
+  if (given === undefined) {
+    const topicId = topic.info.id;
+    const cursorAt = (at: PartitionPosition) =>
+      formatCursor({ topicId, positions: [at], timeUs: 0 });
+    return { request, bound, cursorAt };
+  }
+  const [cursor, index] = locate(topic, given);
+  // Nothing precedes the first record. As an offset, that position would be lost with the next trim.
+  const stays = isNewestFirst && cursor.positions[index] === undefined && cursor.timeUs === 0;
+  return {
+    request: { ...request, ...startIn(cursor, index, isNewestFirst) },
+    bound,
+    cursorAt: (at) =>
+      formatCursor(stays ? cursor : { ...cursor, positions: cursor.positions.with(index, at) }),
+  };
+}
+
+/** Where a read from a cursor starts in one of its partitions. */
+export function startIn(cursor: Cursor, partition: number, isNewestFirst: boolean): PartitionStart {
+  const { offset, cleanOffset = 0 } = cursor.positions[partition] ?? {};
+  const { timeUs, includesOpen = false } = cursor;
+  const rest = { cursor: undefined, cleanOffset, includesOpen: false };
+  if (offset !== undefined) return { ...rest, start: { at: "offset", offset } };
+  if (timeUs > 0) return { ...rest, start: { at: "time", timeUs }, includesOpen };
+  return { ...rest, start: isNewestFirst ? { at: "offset", offset: 0 } : undefined };
+}
+
+/** Where a read ends in one partition. @param end if it is a cursor, it covers the topic */
+export function endIn(end: End | undefined, partition: number): Bound | undefined {
+  return end?.at === "cursor" ? boundIn(end.cursor, partition) : end && { timeUs: end.timeUs };
+}
+
+function boundIn({ positions, timeUs }: Cursor, partition: number): Bound {
+  const offset = positions[partition]?.offset;
+  return offset === undefined && timeUs > 0 ? { timeUs } : { offset: offset ?? 0 };
+}
+
+/**
+ * Returns the cursor with the topic's present ID, and with a position for each of its partitions.
+ * @throws TOPIC_REPLACED; PARTITION_REQUIRED for the cursor of a single partition
+ */
+export function covering(
+  topic: PartitionedTopic,
+  cursor: Cursor,
+  { key, isPrefix }: Pick<Selection, "key" | "isPrefix">,
+): Cursor {
+  const whole = ofWholeTopic(topic, cursor);
+  if (whole !== undefined) return whole;
+  const { generations, id, name, partitionCount } = topic;
+  const partitions = cursor.positions.length === 1 ? allPartitions(partitionCount) : [];
+  const own = partitions.find((at) => ownIdOf(id, generations, at) === cursor.topicId);
+  if (own === undefined) throw foreignCursor(name, id);
+  // The key has selected this partition until the topic grew. Its records in the other partitions are all newer.
+  const firstCount = generations?.[0]?.partitionCount;
+  if (firstCount && key.length > 0 && !isPrefix && partitionOfKey(key, firstCount) === own) {
+    const positions = partitions.map((at) => (at === own ? cursor.positions[0] : undefined));
+    return { topicId: id, positions, timeUs: 0 };
+  }
+  const advice = `Name that partition, "${partitionName(name, own)}"`;
+  throw partitionRequired(topic, "the cursor covers only one", advice);
+}
+
+/** @returns the cursor to continue, and the index of the partition among its positions */
+function locate(topic: Partition, cursor: Cursor): [cursor: Cursor, index: number] {
+  const { info, partition } = topic;
+  if (cursor.topicId === info.id && cursor.positions.length === 1) return [cursor, 0];
+  const whole = partition && ofWholeTopic(partition.topic, cursor);
+  if (partition === undefined || whole === undefined) throw foreignCursor(info.name, info.id);
+  return [whole, partition.index];
+}
+
+/** Returns undefined unless the cursor has covered all partitions at some time. Those added since have not been read. */
+function ofWholeTopic(topic: PartitionedTopic, cursor: Cursor): Cursor | undefined {
+  const { positions, topicId } = cursor;
+  const generation = (topic.generations ?? [topic]).find(({ id }) => id === topicId);
+  if (generation?.partitionCount !== positions.length) return undefined;
+  if (topicId === topic.id) return cursor;
+  return {
+    ...cursor,
+    topicId: topic.id,
+    positions: allPartitions(topic.partitionCount).map((at) => positions[at]),
+    timeUs: positions.includes(undefined) ? cursor.timeUs : 0,
+  };
+}
+
+function foreignCursor(topic: string, topicId: number): ProglogError {
+  return new ProglogError(
+    "TOPIC_REPLACED",
+    `Cannot use the cursor in topic "${topic}": it belongs to another topic or partition, or to an earlier topic of this name`,
+    { metadata: { topic, topicId } },
+  );
+}
