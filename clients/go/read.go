@@ -259,6 +259,7 @@ func (r *reading) run(ctx context.Context, yield func(*StoredRecord) bool) *Erro
 func (r *reading) newRequest(name string, from Position) *pb.ConsumeRequest {
 	request := &pb.ConsumeRequest{
 		Topic: name, Key: r.key, KeyIsPrefix: r.isPrefix, MaxRecords: pageRecordsMax, MaxBytes: windowBytesMin,
+		OnePartition: true,
 	}
 	switch {
 	case from.offset != nil:

@@ -31,9 +31,9 @@ class Selection:
         """False once the topic is known to be partitioned by client."""
 
     def request(self, name: str, topic_id: int, **fields: Any) -> ConsumeRequest:
-        return ConsumeRequest(
-            topic=name, topic_id=topic_id, key=self.key, key_is_prefix=self.is_prefix, **fields
-        )
+        """Return the request of a read that merges the partitions itself."""
+        fields |= {"key": self.key, "key_is_prefix": self.is_prefix}
+        return ConsumeRequest(topic=name, topic_id=topic_id, one_partition=True, **fields)
 
     async def partition_in(self, cursor: Cursor, consume: Consume) -> int | None:
         """Check a cursor of several partitions. Return the only selected one, if there is one."""
