@@ -112,7 +112,7 @@ func (m *member) receiveOnce(count int, wait time.Duration) (*lease, *Error) {
 	m.receives++
 	m.unanswered = &pb.ReceiveRequest{
 		Topic: m.topic, Group: m.worker.name, Member: m.id, Sequence: m.receives,
-		Settlements: m.waiting, MaxRecords: int32(count), Wait: durationpb.New(wait),
+		Settlements: m.waiting, MaxRecords: int32(count), Wait: durationpb.New(wait), OnePartition: true,
 	}
 	var response pb.ReceiveResponse
 	c := &call{

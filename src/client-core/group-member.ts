@@ -40,7 +40,12 @@ export interface SettleCall {
   readonly settlements: Settlement[];
 }
 
-type ReceiveCall = SettleCall & { readonly maxRecords: number; readonly wait: Duration };
+type ReceiveCall = SettleCall & {
+  readonly maxRecords: number;
+  readonly wait: Duration;
+  /** The worker learns of partitions from PARTITION_REQUIRED, and then calls their leaders. */
+  readonly onePartition: true;
+};
 
 /** A record with its offset. */
 export type Delivered = { readonly record?: { readonly offset: bigint } | undefined };
@@ -240,13 +245,14 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
   };
   const receiveOnce = async (maxRecords: number, waitMs: number) => {
     receives += 1n;
-    const request = {
+    const request: ReceiveCall = {
       topic,
       group,
       member,
       sequence: receives,
       settlements: waiting,
       maxRecords,
+      onePartition: true,
       // The first answer tells that the server is the right one: then it may be lost while a call waits.
       wait: toDuration(state.wasAnswered ? waitMs : 0),
     };

@@ -12,7 +12,7 @@ import type { Settlement } from "../topics/groups/commands.ts";
 import { REASON_BYTES_MAX, shortReason } from "../topics/groups/failures.ts";
 import { clearingToInitial, withInitialSettings } from "../topics/groups/initial-settings.ts";
 import type { PartitionedTopic } from "../topics/records/partitioning.ts";
-import type { PartitionGroups, TopicInfo } from "../topics/topics.ts";
+import type { Partition, PartitionGroups, TopicInfo } from "../topics/topics.ts";
 import { type TopicUse, WHOLE_TOPIC } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";
 import {
@@ -28,7 +28,6 @@ import { preferCommitted } from "./log/stable-offset.ts";
 import type { NodeSource } from "./node-source.ts";
 import {
   FROM_LEADER,
-  type Operation,
   operation,
   type PageRequest,
   type Rule,
@@ -39,7 +38,8 @@ import {
 } from "./operation.ts";
 import { fieldError } from "./request-errors.ts";
 import { receiveReserved } from "./reserved-receive.ts";
-import { unlessGrowing } from "./routing/partition-router.ts";
+import { isIdOf, unlessGrowing } from "./routing/partition-router.ts";
+import { ownDeliveryId } from "./work/delivery-ids.ts";
 
 /** Longest delay that a settlement may ask for. */
 export const DELAY_MS_MAX = 7 * 86_400_000;
@@ -177,9 +177,16 @@ export const TO_SETTLE: Rule<GroupRequest> = {
     generations?.[0]?.partitionCount === 1 ? 0 : undefined,
 };
 
+/** The partition of a settlement. If the request has named the topic, `topicId` may be from before a growth. */
+export function settledTopic(node: NodeSource, request: TopicRequest, topicId = 0): Partition {
+  const { routedIn, topic } = request;
+  return node.topicOf({ topic, topicId: isIdOf({ topic, topicId }, routedIn) ? 0 : topicId });
+}
+
 export const SETTLE = operation(TO_SETTLE, async (node, request: SettleRequest) => {
-  const settlements = checkSettlements(request.settlements);
-  return await node.topicOf(request).groups.settle({ ...request, settlements });
+  const topic = settledTopic(node, request, request.topicId);
+  const settlements = checkSettlements(request.settlements, topic);
+  return await topic.groups.settle({ ...request, settlements });
 });
 
 export interface ReceiveRequest extends SettleRequest {
@@ -199,18 +206,22 @@ export interface Receipt {
   readonly settings: EffectiveGroupSettings | undefined;
 }
 
-/** Applies a member's settlements, and then waits for records to deliver to it. */
-export const RECEIVE: Operation<ReceiveRequest, Receipt> = {
+/** Applies a member's settlements, and then waits for records of one partition. See `receiveOperation`. */
+export const RECEIVE = {
   ...OF_MEMBER,
 
-  async serve(node, request, context) {
+  async serve(
+    node: NodeSource,
+    request: ReceiveRequest,
+    context: RequestContext,
+  ): Promise<Receipt> {
     const topic = node.topicOf(request);
     const max = context.responseBytesMax(request.answerBytesMax);
     const call = {
       group: request.group,
       member: request.member,
       sequence: request.sequence,
-      settlements: checkSettlements(request.settlements),
+      settlements: checkSettlements(request.settlements, topic),
       recordsMax: toCount(request.recordsMax, {
         fallback: RECEIVE_RECORDS_DEFAULT,
         max: RECEIVE_RECORDS_MAX,
@@ -220,11 +231,6 @@ export const RECEIVE: Operation<ReceiveRequest, Receipt> = {
     };
     const result = await receiveReserved(topic, call, context);
     return { result, topic: topic.info, settings: topic.groups.settingsOf(call.group) };
-  },
-
-  meterResult(receipt, meter) {
-    meter.use("records", receipt.result.received.records.attempts.length);
-    return receipt;
   },
 };
 
@@ -254,8 +260,15 @@ async function confirmedGroups(
   return topic.groups;
 }
 
-/** Returns the settlements in the form that a consumer group stores. @throws FIELD_INVALID */
-function checkSettlements(settlements: readonly Settlement[]): readonly Settlement[] {
+/**
+ * Returns the settlements in the form that a consumer group stores.
+ * @param topic without it, the delivery IDs keep their partitions
+ * @throws FIELD_INVALID
+ */
+export function checkSettlements(
+  settlements: readonly Settlement[],
+  topic?: Partition,
+): readonly Settlement[] {
   let count = 0;
   for (const { offsets } of settlements) count += offsets.length;
   if (count > SETTLED_OFFSETS_MAX) {
@@ -270,7 +283,7 @@ function checkSettlements(settlements: readonly Settlement[]): readonly Settleme
       throw fieldError(`${field}.delay`, "the delay must not exceed 7 days");
     const checked = checkOffsets(offsets, `${field}.offsets`);
     return {
-      deliveryId,
+      deliveryId: topic === undefined ? deliveryId : ownDeliveryId(deliveryId, topic),
       offsets: checked,
       outcome,
       delayMs,

@@ -37,6 +37,8 @@ export interface Rule<Request> {
     | undefined;
   /** The request changes something that all partitions of its topic share, so it must not name one of them. */
   readonly isForWholeTopic?: true | undefined;
+  /** A request for the whole topic may have an ID that the topic had before it grew. */
+  readonly followsGrowth?: true | undefined;
   /** Producers learn the layout of a topic from this request's PARTITION_REQUIRED: see `withGroupHint`. */
   readonly informsProducers?: true | undefined;
 }

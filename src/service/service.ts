@@ -22,6 +22,7 @@ import { LeaderSearch, sharedWaitEndMs } from "./routing/leader-search.ts";
 import {
   checkNotReplaced,
   checkWholeTopic,
+  isIdOf,
   mayBeMisrouted,
   mayHaveGrown,
   needsSeveral,
@@ -256,7 +257,8 @@ export class Service {
     target: Target,
   ): Promise<Result | Other> {
     const { context, operation, request, span } = call;
-    checkNotReplaced(request as TopicRequest, topic);
+    if (!operation.followsGrowth || !isIdOf(request as TopicRequest, topic))
+      checkNotReplaced(request as TopicRequest, topic);
     const addressOf = (partition: number) => ({
       ...target,
       topic: partitionName(topic.name, partition),

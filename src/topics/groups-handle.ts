@@ -491,6 +491,20 @@ export class GroupsHandle implements PartitionGroups {
     return sequence !== 0 && sequence === last;
   }
 
+  hasSeen(group: string, member: string, sequence: number): boolean {
+    const last = this.#led.group(group).state.members.receivedSequence(member);
+    return sequence <= last || this.#dispatcherOf(group).polls.isPending({ member, sequence });
+  }
+
+  isSettled(group: string): boolean {
+    const { state } = this.#led.group(group);
+    return state.halt !== "moving" && this.#dispatcherOf(group).isSettled(state);
+  }
+
+  get lastDeliveryId(): number {
+    return this.#replica.state.groups.counters.lastDeliveryId;
+  }
+
   neededBytes(group: string): number {
     return this.#dispatchers.get(group)?.responder.neededBytes ?? 0;
   }
@@ -523,7 +537,7 @@ export class GroupsHandle implements PartitionGroups {
     const dispatcher = this.#dispatcherOf(call.group);
     dispatcher.polls.settleAll();
     dispatcher.settling.add(call.settlements);
-    return await this.#settle(call, false, this.#led.clock.monotonicMs());
+    return await this.#settle(call, call.isOfReceive === true, this.#led.clock.monotonicMs());
   }
 
   /** Proposes settlements that the caller has added to `Dispatcher.settling`, and removes them from it afterwards. */

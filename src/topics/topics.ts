@@ -559,6 +559,12 @@ export interface PartitionGroups {
   hasNothingFor(call: ReceiveCall): boolean;
   /** Whether records have been delivered to this call, or to the one that it repeats. */
   hasDelivered(call: ReceiveCall): boolean;
+  /** Whether a Receive with this nonzero sequence number is in progress, or it or a later one has got records. */
+  hasSeen(group: string, member: string, sequence: number): boolean;
+  /** See `Received.allSettled`. */
+  isSettled(group: string): boolean;
+  /** The highest delivery ID of all consumer groups. */
+  readonly lastDeliveryId: number;
   /** The size of a record for which a recent call had no memory. The next call should wait for that much. */
   neededBytes(group: string): number;
   /** Whether any record is leased to a member. */

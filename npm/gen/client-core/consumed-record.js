@@ -17,6 +17,8 @@ export class ConsumedRecord {
     offset = 0;
     /** Microseconds since 1970. */
     appendTimeUs = 0;
+    /** Set only in a response that covers several partitions. */
+    partition;
     keyStart = 0;
     keyEnd = 0;
     valueStart = 0;
@@ -32,6 +34,7 @@ export class ConsumedRecord {
         this.bytes = bytes;
         this.offset = 0;
         this.appendTimeUs = 0;
+        this.partition = undefined;
         this.#recordStart = 0;
         this.#recordEnd = 0;
         this.keyStart = 0;
@@ -49,6 +52,8 @@ export class ConsumedRecord {
                 this.#recordStart = cursor.start;
                 this.#recordEnd = cursor.end;
             }
+            else if (cursor.tag === /* CONSUMED_RECORD_PARTITION_TAG */ 0x30)
+                this.partition = cursor.safeInteger();
         }
         this.#recordCursor();
         while (cursor.next()) {

@@ -137,6 +137,7 @@ export function groupMember(options) {
             sequence: receives,
             settlements: waiting,
             maxRecords,
+            onePartition: true,
             // The first answer tells that the server is the right one: then it may be lost while a call waits.
             wait: toDuration(state.wasAnswered ? waitMs : 0),
         };

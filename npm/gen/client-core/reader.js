@@ -136,9 +136,8 @@ export async function* readOnce(options, position) {
 function silenceMsOf({ answerMs = 0 }) {
     return Math.min(Math.max(answerMs || SILENCE_MS_MAX, SILENCE_MS_MIN), SILENCE_MS_MAX);
 }
-/** Encodes a ConsumeStreamRequest. */
+/** Encodes a ConsumeStreamRequest for one partition. If the name selects several, the refusal describes them. */
 export function encodeRequest(options, { start, end, topicId, cleanOffset }) {
-    const { key, isPrefix, isNewestFirst, requiresUncompacted } = options.selection ?? EVERYTHING;
     const writer = new ByteWriter().u8(/* CONSUME_STREAM_REQUEST_TOPIC_TAG */ 0x0a).text(options.topic);
     if (start.offset !== undefined)
         writer.u8(/* CONSUME_STREAM_REQUEST_OFFSET_TAG */ 0x10).varint(start.offset);
@@ -159,16 +158,24 @@ export function encodeRequest(options, { start, end, topicId, cleanOffset }) {
             .u8(/* CONSUME_STREAM_REQUEST_HEARTBEAT_INTERVAL_TAG */ 0x42)
             .sized(encodeDuration(silenceMsOf(options) / 2));
     }
+    if (cleanOffset !== 0)
+        writer.u8(/* CONSUME_STREAM_REQUEST_CLEAN_OFFSET_TAG */ 0x68).varint(cleanOffset);
+    encodeSelection(writer, options.selection ?? EVERYTHING);
+    return writer
+        .varint(/* CONSUME_STREAM_REQUEST_ONE_PARTITION_NUMBER */ 20 << 3)
+        .u8(1)
+        .finish();
+}
+/** These fields are the same in a ConsumeRequest. */
+export function encodeSelection(writer, selection) {
+    const { key, isPrefix, isNewestFirst, requiresUncompacted } = selection;
     if (key.length > 0)
         writer.u8(/* CONSUME_STREAM_REQUEST_KEY_TAG */ 0x5a).sized(key);
     if (isPrefix)
         writer.u8(/* CONSUME_STREAM_REQUEST_KEY_IS_PREFIX_TAG */ 0x78).u8(1);
     if (isNewestFirst)
         writer.u8(/* CONSUME_STREAM_REQUEST_DIRECTION_TAG */ 0x60).u8(NEWEST_FIRST);
-    if (cleanOffset !== 0)
-        writer.u8(/* CONSUME_STREAM_REQUEST_CLEAN_OFFSET_TAG */ 0x68).varint(cleanOffset);
     // This tag has two bytes.
     if (requiresUncompacted)
         writer.varint(/* CONSUME_STREAM_REQUEST_REQUIRE_UNCOMPACTED_NUMBER */ 16 << 3).u8(1);
-    return writer.finish();
 }

@@ -1,5 +1,5 @@
 // Generated from src/client-core/wire.ts by "npm run generate -- code". Do not edit.
-import { ByteWriter, MalformedBytesError } from "../base/bytes.js";
+import { ByteWriter, MalformedBytesError, readVarint } from "../base/bytes.js";
 const WIRE_VARINT = 0;
 const WIRE_FIXED64 = 1;
 const WIRE_SIZED = 2;
@@ -106,9 +106,12 @@ export function encodeDuration(ms) {
 }
 /** Returns the integer field with this tag, or 0 if the message has none. */
 export function numberIn(message, tag) {
+    return optionalNumberIn(message, tag) ?? 0;
+}
+export function optionalNumberIn(message, tag) {
     const field = new FieldCursor();
     field.reset(message);
-    let found = 0;
+    let found;
     while (field.next())
         if (field.tag === tag)
             found = field.safeInteger();
@@ -123,6 +126,17 @@ export function contentsOf(message, tag) {
         if (field.tag === tag)
             contents.push(message.subarray(field.start, field.end));
     return contents;
+}
+/** Returns the text field with this tag, or "" if the message has none. */
+export function textIn(message, tag) {
+    return new TextDecoder().decode(contentsOf(message, tag).at(-1));
+}
+/** Decodes the content of a repeated integer field. */
+export function decodePacked(packed) {
+    const numbers = [];
+    for (const found = { value: 0, next: 0 }; found.next < packed.length; numbers.push(found.value))
+        readVarint(packed, found.next, found);
+    return numbers;
 }
 /** Encodes the content of a repeated integer field. */
 export function encodePacked(numbers) {

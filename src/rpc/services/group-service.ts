@@ -14,15 +14,16 @@ import {
   GET_GROUP,
   LIST_GROUPS,
   MOVE_GROUP,
-  RECEIVE,
   type Receipt,
   type ReceiveRequest,
-  SETTLE,
   UPDATE_GROUP,
 } from "../../service/groups.ts";
 import { CONSUME_BYTES_MAX, FORWARDED_JSON_BYTES_MAX } from "../../service/limits.ts";
 import type { TopicRequest } from "../../service/operation.ts";
+import { SharedPolls } from "../../service/readiness/shared-polls.ts";
 import { fieldError } from "../../service/request-errors.ts";
+import { receiveOperation, type WholeReceipt } from "../../service/work/whole-receive.ts";
+import { settleOperation } from "../../service/work/whole-settle.ts";
 import type { QuotaLimit } from "../../topics/delivery/quota.ts";
 import type { GroupActivity } from "../../topics/groups/activity.ts";
 import type { Settlement } from "../../topics/groups/commands.ts";
@@ -60,10 +61,13 @@ import { findReadyPartitions } from "./ready-partitions.ts";
 import { encodeReceiveResponse, takeSettlements } from "./receive-messages.ts";
 import { SCHEDULE_METHODS } from "./schedules.ts";
 import { WAITING_RECORD_METHODS } from "./waiting-records.ts";
+import { encodeWholeReceipt, remoteWork, toSettledFields } from "./whole-work.ts";
 
 /** `proglog.v1.GroupService`, by the local names of its methods. */
 export function groupService(forwarding: ForwardingClient): Readonly<Record<string, Method>> {
   const { method } = GroupService;
+  const polls = new SharedPolls();
+  const remote = remoteWork(forwarding);
   const toResponse = (info: GroupInfo, { topic }: TopicRequest) => ({
     group: toMessage(topic, info),
   });
@@ -147,24 +151,25 @@ export function groupService(forwarding: ForwardingClient): Readonly<Record<stri
       deleteInPartitions,
     ),
 
-    findReadyPartitions: findReadyPartitions(forwarding),
+    findReadyPartitions: findReadyPartitions(forwarding, polls),
 
-    receive: RECEIVE_METHOD,
+    receive: { ...RECEIVE_METHOD, operation: receiveOperation(remote, polls) },
 
     settle: messages(
       method.settle,
-      SETTLE,
+      settleOperation(remote.settle),
       (message) => ({
         ...toGroupRequest(message),
         member: message.member,
         sequence: Number(message.sequence),
         settlements: message.settlements.map(toSettlement),
+        isOfReceive: message.ofReceive,
       }),
-      ({ lost, lostCount, canceled = [], leaseEndsAfterMs }) => ({
-        lostOffsets: lost.map(BigInt),
-        lostCount,
-        canceledOffsets: canceled.map(BigInt),
-        ...(leaseEndsAfterMs !== undefined && { leaseEndsAfter: toDuration(leaseEndsAfterMs) }),
+      (settled) => ({
+        ...toSettledFields(settled),
+        ...(settled.leaseEndsAfterMs !== undefined && {
+          leaseEndsAfter: toDuration(settled.leaseEndsAfterMs),
+        }),
       }),
     ),
 
@@ -194,9 +199,8 @@ export function groupService(forwarding: ForwardingClient): Readonly<Record<stri
   };
 }
 
-const RECEIVE_METHOD: UnaryMethod<ReceiveRequest, Receipt> = {
+const RECEIVE_METHOD: Omit<UnaryMethod<ReceiveRequest, Receipt | WholeReceipt>, "operation"> = {
   kind: "unary",
-  operation: RECEIVE,
   isLongPoll: true,
   decode(body, call) {
     const { rest = body, settlements } = takeSettlements(body) ?? {};
@@ -205,6 +209,7 @@ const RECEIVE_METHOD: UnaryMethod<ReceiveRequest, Receipt> = {
     return {
       topic: message.topic,
       topicId: Number(message.topicId),
+      onePartition: message.onePartition,
       group: message.group,
       member: message.member,
       sequence: Number(message.sequence),
@@ -215,8 +220,10 @@ const RECEIVE_METHOD: UnaryMethod<ReceiveRequest, Receipt> = {
       waitMs: message.wait === undefined ? 0 : toMilliseconds(message.wait, "wait"),
     };
   },
-  encode: ({ result, topic, settings }, { group }) =>
-    encodeReceiveResponse(result, topic, group, settings),
+  encode: (receipt, { group }) =>
+    "whole" in receipt
+      ? encodeWholeReceipt(receipt, group)
+      : encodeReceiveResponse(receipt.result, receipt.topic, group, receipt.settings),
   toForward: (body, { bytesMax }, call) => limitForJson(body, bytesMax, call),
   countRelayed: recordsAt(RECEIVE_RESPONSE_RECORDS_NUMBER),
 };

@@ -23,6 +23,7 @@ import {
   FIND_READY_PARTITIONS_RESPONSE_READY_PARTITIONS_TAG,
   FIND_READY_PARTITIONS_RESPONSE_UNAVAILABLE_PARTITIONS_TAG,
   RECEIVE_REQUEST_MAX_RECORDS_TAG,
+  RECEIVE_REQUEST_ONE_PARTITION_NUMBER,
   RECEIVE_REQUEST_WAIT_TAG,
   RECEIVE_RESPONSE_ASIDE_BLOCKS_KEY_TAG,
   RECEIVE_RESPONSE_CANCELED_OFFSETS_TAG,
@@ -149,6 +150,7 @@ export function groupCalls(calls: FetchCalls): PartitionedGroupCalls<GroupRecord
         .varint(request.maxRecords);
       const waitMs = lengthOf(request.wait);
       body.u8(RECEIVE_REQUEST_WAIT_TAG).sized(encodeDuration(waitMs));
+      body.varint(RECEIVE_REQUEST_ONE_PARTITION_NUMBER << 3).u8(1);
       const method = "GroupService/Receive";
       const answer = await inTurn(request.topic, () =>
         poll(method, body.finish(), signal, waitMs, onSend),

@@ -9,11 +9,12 @@ import { ANYWHERE, type Operation, withUse } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import { hasGrown, type ReadinessQuery, type ReadinessReport } from "./local-partitions.ts";
 import { type AskServer, PartitionSearch } from "./partition-search.ts";
-import { SharedPolls } from "./shared-polls.ts";
+import type { SharedPolls } from "./shared-polls.ts";
 
 export interface FindReadyRequest extends GroupRequest {
   /** It is empty if the caller has no name. */
   readonly member: string;
+  readonly sequence: number;
   /** An empty list selects all. */
   readonly partitions: readonly number[];
   readonly waitMs: number;
@@ -26,11 +27,12 @@ export interface ReadyPartitions extends ReadinessReport {
 }
 
 /** The memory for each partition that a call waits for. */
-const PARTITION_BYTES = 512;
+export const PARTITION_BYTES = 512;
 
-/** Waits until a partition may have records for a consumer group. Each server has its own instance of the operation. */
-export function findReadyOperation(): Operation<FindReadyRequest, ReadyPartitions> {
-  const polls = new SharedPolls();
+/** Waits until a partition may have records for a consumer group. */
+export function findReadyOperation(
+  polls: SharedPolls,
+): Operation<FindReadyRequest, ReadyPartitions> {
   return {
     ...withUse(ANYWHERE, useOfGroup),
 
@@ -65,7 +67,7 @@ async function toQuery(
   request: FindReadyRequest,
   context: RequestContext,
 ): Promise<ReadinessQuery> {
-  const { group, member, topic, topicId = 0 } = request;
+  const { group, member, sequence, topic, topicId = 0 } = request;
   if (parsePartitionName(topic) !== undefined)
     throw fieldError("topic", "name the whole topic, and select partitions with `partitions`");
   const { id, partitionCount } = await findTopic(node, topic, topicId, context);
@@ -76,7 +78,16 @@ async function toQuery(
       ? allPartitions(partitionCount)
       : [...new Set(request.partitions)].sort((left, right) => left - right);
   const waitMs = Math.min(request.waitMs, CONSUME_WAIT_MS_MAX);
-  return { topic, topicId: id, partitionCount, group, member, partitions, waitMs };
+  return {
+    topic,
+    topicId: id,
+    partitionCount,
+    group,
+    member,
+    sequence: waitMs === 0 ? sequence : 0,
+    partitions,
+    waitMs,
+  };
 }
 
 /** Finds the topic in the cluster metadata, which may be behind on this server. @throws TOPIC_NOT_FOUND, TOPIC_REPLACED */

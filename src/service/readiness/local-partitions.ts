@@ -13,6 +13,8 @@ export interface ReadinessQuery {
   readonly partitionCount: number;
   readonly group: string;
   readonly member: string;
+  /** Of a Receive by that member, or 0. */
+  readonly sequence: number;
   readonly partitions: readonly number[];
   readonly waitMs: number;
 }
@@ -27,7 +29,18 @@ export interface UnavailablePartition {
 export interface ReadinessReport {
   readonly ready: readonly number[];
   readonly unavailable: readonly UnavailablePartition[];
+  /** The partitions that have seen the query's `sequence`: see `PartitionGroups.hasSeen`. */
+  readonly delivered: readonly number[];
+  /** All available partitions are settled. Like `delivered`, it is reported only if the query does not wait. */
+  readonly allSettled: boolean;
 }
+
+export const NOTHING_READY: ReadinessReport = {
+  ready: [],
+  unavailable: [],
+  delivered: [],
+  allSettled: false,
+};
 
 /** The name by which the partition is routed. */
 export function nameOf(
@@ -51,10 +64,13 @@ export async function watchLocalPartitions(
   caller: Abortable,
 ): Promise<ReadinessReport> {
   const { group, partitions, topicId, waitMs } = query;
+  const sequence = waitMs === 0 ? query.sequence : 0;
   const groupsOf = (topic: string) => node.topicOf({ topic, topicId }).groups;
   const look = (member?: string): ReadinessReport => {
     const ready: number[] = [];
     const unavailable: UnavailablePartition[] = [];
+    const delivered: number[] = [];
+    let allSettled = waitMs === 0;
     for (const partition of partitions) {
       const topic = nameOf(query, partition);
       try {
@@ -64,6 +80,9 @@ export async function watchLocalPartitions(
           groups.noteCaller(group, partition === partitions[0] ? member : "");
         if (groups.isReady(group) || groups.hasCancellationFor(group, query.member))
           ready.push(partition);
+        if (sequence !== 0 && groups.hasSeen(group, query.member, sequence))
+          delivered.push(partition);
+        allSettled &&= groups.isSettled(group);
       } catch (thrown) {
         const error = server.errors.toProglogError(thrown, method, undefined, { topic });
         const route = node.view.routePartition({ topic }, "leader");
@@ -71,7 +90,7 @@ export async function watchLocalPartitions(
         unavailable.push({ partition, error, leader: isLedElsewhere ? route.leader : undefined });
       }
     }
-    return { ready, unavailable };
+    return { ready, unavailable, delivered, allSettled };
   };
   const report = look(query.member);
   if (waitMs === 0 || report.ready.length + report.unavailable.length > 0) return report;

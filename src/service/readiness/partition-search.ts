@@ -8,6 +8,7 @@ import type { NodeSource } from "../node-source.ts";
 import { AttemptError, noQuorum, staleServer } from "../routing/errors.ts";
 import {
   hasGrown,
+  NOTHING_READY,
   nameOf,
   type ReadinessQuery,
   type ReadinessReport,
@@ -49,6 +50,7 @@ interface Sought {
   told: LeaderPlace | undefined;
   /** A server has answered for it, or has failed to. */
   isKnown: boolean;
+  isSettled: boolean;
   failure: UnavailablePartition["error"] | undefined;
 }
 
@@ -67,6 +69,7 @@ export class PartitionSearch {
   readonly #sought: readonly Sought[];
   readonly #startMs: number;
   readonly #ready = new Set<number>();
+  readonly #delivered = new Set<number>();
   readonly #done = Promise.withResolvers<void>();
   readonly #cancels = new Set<() => void>();
   #isOver = false;
@@ -89,6 +92,7 @@ export class PartitionSearch {
       askedAt: undefined,
       told: undefined,
       isKnown: false,
+      isSettled: false,
       failure: undefined,
     }));
   }
@@ -114,7 +118,10 @@ export class PartitionSearch {
       const error = isKnown ? failure : this.#late(partition);
       return error === undefined ? [] : [{ partition, error, leader: told }];
     });
-    return { ready: [...this.#ready].sort((left, right) => left - right), unavailable };
+    const ready = [...this.#ready].sort((left, right) => left - right);
+    const isSettled = this.#sought.every(({ failure, isSettled }) => isSettled || failure);
+    const allSettled = isSettled && this.#query.waitMs === 0;
+    return { ready, unavailable, delivered: [...this.#delivered], allSettled };
   }
 
   /** This server has nothing to offer, and may be the only one to which the partitions are unavailable. */
@@ -204,7 +211,7 @@ export class PartitionSearch {
         this.#cancels.delete(leave);
       } else if (leftMs > 0 && this.#polls.has(key)) {
         // That poll would have ended if a partition were ready.
-        report = await Promise.resolve({ ready: [], unavailable: [] });
+        report = await Promise.resolve(NOTHING_READY);
       } else {
         report = await this.#ask(leader, { ...query, waitMs: 0 }, this.#context);
       }
@@ -217,7 +224,9 @@ export class PartitionSearch {
   }
 
   /** @returns the partitions that the server still leads */
-  #learn(asked: readonly Sought[], { ready, unavailable }: ReadinessReport): readonly Sought[] {
+  #learn(asked: readonly Sought[], report: ReadinessReport): readonly Sought[] {
+    const { allSettled, delivered, ready, unavailable } = report;
+    for (const partition of delivered) this.#delivered.add(partition);
     for (const partition of ready) this.#ready.add(partition);
     const failures = new Map(unavailable.map((one) => [one.partition, one]));
     const redirected: Sought[] = [];
@@ -225,6 +234,7 @@ export class PartitionSearch {
       const { error, leader } = failures.get(sought.partition) ?? {};
       sought.failure = error;
       sought.isKnown = true;
+      sought.isSettled = allSettled && error === undefined;
       if (error === undefined) continue;
       const isNewer = leader !== undefined && leader.term > (sought.told?.term ?? 0);
       sought.askedAt = undefined;
@@ -263,7 +273,7 @@ export class PartitionSearch {
       const unavailable = query.partitions.map((partition) => {
         return { partition, error: error ?? this.#noLeader(partition) };
       });
-      return { ready: [], unavailable };
+      return { ...NOTHING_READY, unavailable };
     } finally {
       cancelDeadline();
     }

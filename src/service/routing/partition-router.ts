@@ -67,6 +67,11 @@ export function checkNotReplaced({ topicId = 0 }: TopicRequest, topic: Partition
     throw topicReplaced(topic.name, topic.id, topicId);
 }
 
+/** True if the request has the ID of one of the generations of a topic that has grown. */
+export function isIdOf({ topicId }: TopicRequest, topic: PartitionedTopic | undefined): boolean {
+  return topic?.generations?.some(({ id }) => id === topicId) === true;
+}
+
 /** True if the request's ID may be that of a generation which this server does not know yet. */
 export function mayHaveGrown(request: TopicRequest, topic: PartitionedTopic | undefined): boolean {
   return topic?.isByKey === false && (request.topicId ?? 0) > topic.id + topic.partitionCount;

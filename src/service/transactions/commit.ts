@@ -7,13 +7,15 @@ import type { TransactionPart } from "../../cluster/transactions/cluster-transac
 import { hasRecords } from "../../cluster/transactions/parts.ts";
 import { sha256 } from "../../platform/sha256.ts";
 import type { TransactionSettlement } from "../../topics/groups/commands.ts";
+import type { Partition } from "../../topics/topics.ts";
 import type { TopicClaim } from "../access/rules.ts";
-import { TO_SETTLE } from "../groups.ts";
+import { settledTopic, TO_SETTLE } from "../groups.ts";
 import { type RequestLimits, SETTLED_OFFSETS_MAX, UNCHANGED_KEYS_MAX } from "../limits.ts";
 import { type AppendRequest, checkBatchSize, checkOnce, deletedByBatch } from "../log/append.ts";
 import { auditDeletions } from "../log/deleted-keys.ts";
 import { type Operation, TO_LEADER, type TopicRequest } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
+import { ownDeliveryId, partitionOfDelivery } from "../work/delivery-ids.ts";
 import { CommitPlan, type CommittedRecord, type PlannedRequest } from "./commit-plan.ts";
 
 /** `topic` and `topicId` select the coordinator: see {@link coordinatorOf}. */
@@ -74,7 +76,10 @@ export const COMMIT: Operation<CommitRequest, CommitResult> = {
   },
 
   partitionOf({ id, settlement }, topic) {
-    if (settlement !== undefined) return TO_SETTLE.partitionOf?.(settlement, topic);
+    if (settlement !== undefined) {
+      const named = partitionOfDelivery(settlement.deliveries[0]?.deliveryId ?? 0);
+      return named ?? TO_SETTLE.partitionOf?.(settlement, topic);
+    }
     // The first partitions remain when a topic grows.
     return partitionOfId(id, (topic.generations?.[0] ?? topic).partitionCount);
   },
@@ -87,17 +92,19 @@ export const COMMIT: Operation<CommitRequest, CommitResult> = {
       await validateReads(node.view, plan, context);
       return { ranges: [], records: [] };
     }
+    const { settlement } = request;
+    const topic = settlement
+      ? settledTopic(node, request, settlement.topicId)
+      : node.topicOf(request);
     const transaction = {
       id: storedIdOf(request),
       firstAttemptMs: request.firstAttemptMs,
       writer: context.writer,
-      settlement: request.settlement && checkSettlement(request.settlement),
+      settlement: settlement && checkSettlement(settlement, topic),
       refusesPartialDuplicates: request.refusesPartialDuplicates,
       plan: () => plan.parts(context),
     };
-    const { topicId = 0 } = request.settlement ?? request;
-    const { id } = node.topicOf({ ...request, topicId }).info;
-    const committing = node.view.transactions.commit(id, transaction, context);
+    const committing = node.view.transactions.commit(topic.info.id, transaction, context);
     for (const append of request.appends) auditDeletions(append.topic, append, committing, context);
     const committed = await committing;
     if (committed === undefined) return undefined;
@@ -170,7 +177,10 @@ function checkConditions({ conditions }: CommitRequest): void {
 }
 
 /** Returns the settlement in the form that a partition stores. @throws FIELD_INVALID */
-function checkSettlement({ deliveries, group }: TransactionSettlement): TransactionSettlement {
+function checkSettlement(
+  { deliveries, group }: TransactionSettlement,
+  topic: Partition,
+): TransactionSettlement {
   const field = "settlement.deliveries";
   if (deliveries.length === 0 || deliveries.some(({ offsets }) => offsets.length === 0))
     throw fieldError(field, "expected at least one delivery, and at least one offset in each");
@@ -183,7 +193,17 @@ function checkSettlement({ deliveries, group }: TransactionSettlement): Transact
       field,
       `expected at most ${SETTLED_OFFSETS_MAX} offsets in total, got ${count}`,
     );
-  if (new Set(deliveries.map(({ deliveryId }) => deliveryId)).size < deliveries.length)
+  if (
+    new Set(
+      deliveries.map(({ deliveryId }) => partitionOfDelivery(deliveryId) ?? topic.partition?.index),
+    ).size > 1
+  )
+    throw fieldError(field, "a transaction can settle the deliveries of only one partition");
+  const own = deliveries.map((one) => ({
+    ...one,
+    deliveryId: ownDeliveryId(one.deliveryId, topic),
+  }));
+  if (new Set(own.map(({ deliveryId }) => deliveryId)).size < own.length)
     throw fieldError(field, "a delivery_id occurs more than once");
-  return { group, deliveries };
+  return { group, deliveries: own };
 }

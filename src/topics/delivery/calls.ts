@@ -11,6 +11,8 @@ export interface MemberCall {
   /** 0: repetitions are not recognized. */
   readonly sequence: number;
   readonly settlements: readonly Settlement[];
+  /** The call only settles, but its sequence number is that of a Receive. */
+  readonly isOfReceive?: boolean;
 }
 
 export interface ReceiveCall extends MemberCall {

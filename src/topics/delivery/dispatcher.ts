@@ -383,9 +383,7 @@ export class Dispatcher implements WaitingReader {
     if (halt === "moving" || isWithheld || !this.#groups.isCurrent(this.#name, state)) {
       this.polls.settleAll();
       for (const poll of this.polls) if (poll.triesOnce) this.giveUp(poll);
-      const isAtEnd = this.#groups.replica.state.countDeliverable(state.position) === 0;
-      const isSettled = state.isQuiet && isAtEnd && !this.#isHeldBack(state.position);
-      this.polls.expire(isWithheld && isSettled);
+      this.polls.expire(isWithheld && this.isSettled(state));
       return false;
     }
     if (this.#shouldLeaveBehind(state)) {
@@ -481,6 +479,12 @@ export class Dispatcher implements WaitingReader {
 
   #pruneIndex({ lanes, packed }: GroupState): void {
     this.#index.prune((lane) => lanes.isBehind(lane) && packed.lanes.get(lane) === undefined);
+  }
+
+  /** Whether the consumer group has passed all records, and none of them is in flight or left to deliver. */
+  isSettled({ isQuiet, position }: GroupState): boolean {
+    if (!isQuiet || this.#groups.replica.state.countDeliverable(position) > 0) return false;
+    return !this.#isHeldBack(position);
   }
 
   /** Whether committed records from `offset` on wait behind an open transaction, or a native one is about to end. */

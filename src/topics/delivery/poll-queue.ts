@@ -90,7 +90,7 @@ export class PollQueue implements Iterable<Poll>, ReadWaiter {
   };
 
   /** Whether an earlier request with this member and sequence number has no response yet. */
-  isPending({ member, sequence }: WaitingMember): boolean {
+  isPending({ member, sequence }: Pick<WaitingMember, "member" | "sequence">): boolean {
     return this.#latest.get(member)?.sequence === sequence;
   }
 

@@ -26,7 +26,7 @@ test("a request is refused where its response or its effect would be wrong", () 
     await groups.createGroup(NAMES);
     await failsWith(groups.createGroup(NAMES), "GROUP_EXISTS", /topic "events":/);
     for (const call of [
-      () => groups.receive({ ...NAMES, member: "m" }),
+      () => groups.receive({ ...NAMES, member: "m", onePartition: true }),
       () => groups.moveGroup({ ...NAMES, start: { case: "offset", value: 0n } }),
       () => groups.moveGroup({ ...NAMES, start: { case: "lastRecords", value: 1n } }),
       () => groups.retryAside({ ...NAMES, offsets: [0n] }),

@@ -3017,6 +3017,8 @@ type ReceiveResponse struct {
 	AsideBlocksKey        bool                   `protobuf:"varint,14,opt,name=aside_blocks_key,json=asideBlocksKey,proto3" json:"aside_blocks_key,omitempty"`
 	CanceledOffsets       []uint64               `protobuf:"varint,15,rep,packed,name=canceled_offsets,json=canceledOffsets,proto3" json:"canceled_offsets,omitempty"`
 	Partition             *uint32                `protobuf:"varint,16,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	LostPartitions        []uint32               `protobuf:"varint,17,rep,packed,name=lost_partitions,json=lostPartitions,proto3" json:"lost_partitions,omitempty"`
+	CanceledPartitions    []uint32               `protobuf:"varint,18,rep,packed,name=canceled_partitions,json=canceledPartitions,proto3" json:"canceled_partitions,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -3163,6 +3165,20 @@ func (x *ReceiveResponse) GetPartition() uint32 {
 	return 0
 }
 
+func (x *ReceiveResponse) GetLostPartitions() []uint32 {
+	if x != nil {
+		return x.LostPartitions
+	}
+	return nil
+}
+
+func (x *ReceiveResponse) GetCanceledPartitions() []uint32 {
+	if x != nil {
+		return x.CanceledPartitions
+	}
+	return nil
+}
+
 type SettleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -3171,6 +3187,7 @@ type SettleRequest struct {
 	Sequence      uint64                 `protobuf:"varint,4,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	Settlements   []*Settlement          `protobuf:"bytes,5,rep,name=settlements,proto3" json:"settlements,omitempty"`
 	TopicId       uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	OfReceive     bool                   `protobuf:"varint,11,opt,name=of_receive,json=ofReceive,proto3" json:"of_receive,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3247,14 +3264,23 @@ func (x *SettleRequest) GetTopicId() uint64 {
 	return 0
 }
 
+func (x *SettleRequest) GetOfReceive() bool {
+	if x != nil {
+		return x.OfReceive
+	}
+	return false
+}
+
 type SettleResponse struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	LeaseEndsAfter  *durationpb.Duration   `protobuf:"bytes,1,opt,name=lease_ends_after,json=leaseEndsAfter,proto3" json:"lease_ends_after,omitempty"`
-	LostOffsets     []uint64               `protobuf:"varint,2,rep,packed,name=lost_offsets,json=lostOffsets,proto3" json:"lost_offsets,omitempty"`
-	LostCount       uint32                 `protobuf:"varint,3,opt,name=lost_count,json=lostCount,proto3" json:"lost_count,omitempty"`
-	CanceledOffsets []uint64               `protobuf:"varint,4,rep,packed,name=canceled_offsets,json=canceledOffsets,proto3" json:"canceled_offsets,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	LeaseEndsAfter     *durationpb.Duration   `protobuf:"bytes,1,opt,name=lease_ends_after,json=leaseEndsAfter,proto3" json:"lease_ends_after,omitempty"`
+	LostOffsets        []uint64               `protobuf:"varint,2,rep,packed,name=lost_offsets,json=lostOffsets,proto3" json:"lost_offsets,omitempty"`
+	LostCount          uint32                 `protobuf:"varint,3,opt,name=lost_count,json=lostCount,proto3" json:"lost_count,omitempty"`
+	CanceledOffsets    []uint64               `protobuf:"varint,4,rep,packed,name=canceled_offsets,json=canceledOffsets,proto3" json:"canceled_offsets,omitempty"`
+	LostPartitions     []uint32               `protobuf:"varint,5,rep,packed,name=lost_partitions,json=lostPartitions,proto3" json:"lost_partitions,omitempty"`
+	CanceledPartitions []uint32               `protobuf:"varint,6,rep,packed,name=canceled_partitions,json=canceledPartitions,proto3" json:"canceled_partitions,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *SettleResponse) Reset() {
@@ -3315,12 +3341,27 @@ func (x *SettleResponse) GetCanceledOffsets() []uint64 {
 	return nil
 }
 
+func (x *SettleResponse) GetLostPartitions() []uint32 {
+	if x != nil {
+		return x.LostPartitions
+	}
+	return nil
+}
+
+func (x *SettleResponse) GetCanceledPartitions() []uint32 {
+	if x != nil {
+		return x.CanceledPartitions
+	}
+	return nil
+}
+
 type FindReadyPartitionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
 	Partitions    []uint32               `protobuf:"varint,3,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
 	Member        string                 `protobuf:"bytes,4,opt,name=member,proto3" json:"member,omitempty"`
+	Sequence      uint64                 `protobuf:"varint,5,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	TopicId       uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	Wait          *durationpb.Duration   `protobuf:"bytes,9,opt,name=wait,proto3" json:"wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3385,6 +3426,13 @@ func (x *FindReadyPartitionsRequest) GetMember() string {
 	return ""
 }
 
+func (x *FindReadyPartitionsRequest) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
 func (x *FindReadyPartitionsRequest) GetTopicId() uint64 {
 	if x != nil {
 		return x.TopicId
@@ -3404,6 +3452,8 @@ type FindReadyPartitionsResponse struct {
 	ReadyPartitions       []uint32                `protobuf:"varint,1,rep,packed,name=ready_partitions,json=readyPartitions,proto3" json:"ready_partitions,omitempty"`
 	UnavailablePartitions []*UnavailablePartition `protobuf:"bytes,2,rep,name=unavailable_partitions,json=unavailablePartitions,proto3" json:"unavailable_partitions,omitempty"`
 	PartitionCount        uint32                  `protobuf:"varint,3,opt,name=partition_count,json=partitionCount,proto3" json:"partition_count,omitempty"`
+	DeliveredPartitions   []uint32                `protobuf:"varint,4,rep,packed,name=delivered_partitions,json=deliveredPartitions,proto3" json:"delivered_partitions,omitempty"`
+	AllSettled            bool                    `protobuf:"varint,5,opt,name=all_settled,json=allSettled,proto3" json:"all_settled,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -3457,6 +3507,20 @@ func (x *FindReadyPartitionsResponse) GetPartitionCount() uint32 {
 		return x.PartitionCount
 	}
 	return 0
+}
+
+func (x *FindReadyPartitionsResponse) GetDeliveredPartitions() []uint32 {
+	if x != nil {
+		return x.DeliveredPartitions
+	}
+	return nil
+}
+
+func (x *FindReadyPartitionsResponse) GetAllSettled() bool {
+	if x != nil {
+		return x.AllSettled
+	}
+	return false
 }
 
 type UnavailablePartition struct {
@@ -6600,7 +6664,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\rone_partition\x18\x14 \x01(\bR\fonePartition\"^\n" +
 	"\x0eReceivedRecord\x122\n" +
 	"\x06record\x18\x01 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\x12\x18\n" +
-	"\aattempt\x18\x02 \x01(\rR\aattempt\"\xd5\x05\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\"\xaf\x06\n" +
 	"\x0fReceiveResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ReceivedRecordR\arecords\x12\x1f\n" +
 	"\vdelivery_id\x18\x02 \x01(\x04R\n" +
@@ -6621,35 +6685,45 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\fdecode_grace\x18\r \x01(\v2\x19.google.protobuf.DurationR\vdecodeGrace\x12(\n" +
 	"\x10aside_blocks_key\x18\x0e \x01(\bR\x0easideBlocksKey\x12)\n" +
 	"\x10canceled_offsets\x18\x0f \x03(\x04R\x0fcanceledOffsets\x12!\n" +
-	"\tpartition\x18\x10 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\tpartition\x18\x10 \x01(\rH\x00R\tpartition\x88\x01\x01\x12'\n" +
+	"\x0flost_partitions\x18\x11 \x03(\rR\x0elostPartitions\x12/\n" +
+	"\x13canceled_partitions\x18\x12 \x03(\rR\x12canceledPartitionsB\f\n" +
 	"\n" +
-	"_partition\"\xc4\x01\n" +
+	"_partition\"\xe3\x01\n" +
 	"\rSettleRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x16\n" +
 	"\x06member\x18\x03 \x01(\tR\x06member\x12\x1a\n" +
 	"\bsequence\x18\x04 \x01(\x04R\bsequence\x128\n" +
 	"\vsettlements\x18\x05 \x03(\v2\x16.proglog_go.SettlementR\vsettlements\x12\x19\n" +
-	"\btopic_id\x18\x06 \x01(\x04R\atopicId\"\xc2\x01\n" +
+	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12\x1d\n" +
+	"\n" +
+	"of_receive\x18\v \x01(\bR\tofReceive\"\x9c\x02\n" +
 	"\x0eSettleResponse\x12C\n" +
 	"\x10lease_ends_after\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x0eleaseEndsAfter\x12!\n" +
 	"\flost_offsets\x18\x02 \x03(\x04R\vlostOffsets\x12\x1d\n" +
 	"\n" +
 	"lost_count\x18\x03 \x01(\rR\tlostCount\x12)\n" +
-	"\x10canceled_offsets\x18\x04 \x03(\x04R\x0fcanceledOffsets\"\xca\x01\n" +
+	"\x10canceled_offsets\x18\x04 \x03(\x04R\x0fcanceledOffsets\x12'\n" +
+	"\x0flost_partitions\x18\x05 \x03(\rR\x0elostPartitions\x12/\n" +
+	"\x13canceled_partitions\x18\x06 \x03(\rR\x12canceledPartitions\"\xe6\x01\n" +
 	"\x1aFindReadyPartitionsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x03 \x03(\rR\n" +
 	"partitions\x12\x16\n" +
-	"\x06member\x18\x04 \x01(\tR\x06member\x12\x19\n" +
+	"\x06member\x18\x04 \x01(\tR\x06member\x12\x1a\n" +
+	"\bsequence\x18\x05 \x01(\x04R\bsequence\x12\x19\n" +
 	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12-\n" +
-	"\x04wait\x18\t \x01(\v2\x19.google.protobuf.DurationR\x04wait\"\xca\x01\n" +
+	"\x04wait\x18\t \x01(\v2\x19.google.protobuf.DurationR\x04wait\"\x9e\x02\n" +
 	"\x1bFindReadyPartitionsResponse\x12)\n" +
 	"\x10ready_partitions\x18\x01 \x03(\rR\x0freadyPartitions\x12W\n" +
 	"\x16unavailable_partitions\x18\x02 \x03(\v2 .proglog_go.UnavailablePartitionR\x15unavailablePartitions\x12'\n" +
-	"\x0fpartition_count\x18\x03 \x01(\rR\x0epartitionCount\"\x92\x01\n" +
+	"\x0fpartition_count\x18\x03 \x01(\rR\x0epartitionCount\x121\n" +
+	"\x14delivered_partitions\x18\x04 \x03(\rR\x13deliveredPartitions\x12\x1f\n" +
+	"\vall_settled\x18\x05 \x01(\bR\n" +
+	"allSettled\"\x92\x01\n" +
 	"\x14UnavailablePartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x14\n" +

@@ -167,6 +167,7 @@ class Member:
             settlements=self._settlements,
             max_records=count,
             wait={"seconds": wait},
+            one_partition=True,
         )
         self._settlements = []
         response, sent_at = await persist(

@@ -66,6 +66,7 @@ export function groupCalls(calls) {
                 .varint(request.maxRecords);
             const waitMs = lengthOf(request.wait);
             body.u8(/* RECEIVE_REQUEST_WAIT_TAG */ 0x4a).sized(encodeDuration(waitMs));
+            body.varint(/* RECEIVE_REQUEST_ONE_PARTITION_NUMBER */ 20 << 3).u8(1);
             const method = "GroupService/Receive";
             const answer = await inTurn(request.topic, () => poll(method, body.finish(), signal, waitMs, onSend));
             return decodeAnswer(answer, RECEIVED, request.topic);

@@ -253,7 +253,7 @@ export type TransactionSettlement = Message<"proglog.v1.TransactionSettlement"> 
   group: string;
 
   /**
-   * 1 to 1,000 deliveries, with up to 10,000 offsets in total.
+   * 1 to 1,000 deliveries of one partition, with up to 10,000 offsets in total.
    *
    * @generated from field: repeated proglog.v1.SettledDelivery deliveries = 4;
    */

@@ -18,7 +18,7 @@ import { type GroupData, NO_SINGLES } from "./data.ts";
 import { cancelIfRequested, makeDeadLetter, takeBack } from "./returns.ts";
 
 /** A response lists at most this many lost offsets, and only counts the others. */
-const LOST_MAX = 100;
+export const LOST_MAX = 100;
 
 export interface Settled extends SettledCall {
   /** When the first of the renewed leases expires, by the groups' clock. */

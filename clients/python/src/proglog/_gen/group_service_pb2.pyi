@@ -573,7 +573,7 @@ class ReceivedRecord(_message.Message):
     def __init__(self, record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., attempt: _Optional[int] = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
-    __slots__ = ("records", "delivery_id", "lease_ends_after", "fencing_token", "fencing_scope", "lost_offsets", "lost_count", "all_settled", "topic_id", "renewed_lease_ends_after", "max_attempts", "original_name", "decode_grace", "aside_blocks_key", "canceled_offsets", "partition")
+    __slots__ = ("records", "delivery_id", "lease_ends_after", "fencing_token", "fencing_scope", "lost_offsets", "lost_count", "all_settled", "topic_id", "renewed_lease_ends_after", "max_attempts", "original_name", "decode_grace", "aside_blocks_key", "canceled_offsets", "partition", "lost_partitions", "canceled_partitions")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     DELIVERY_ID_FIELD_NUMBER: _ClassVar[int]
     LEASE_ENDS_AFTER_FIELD_NUMBER: _ClassVar[int]
@@ -590,6 +590,8 @@ class ReceiveResponse(_message.Message):
     ASIDE_BLOCKS_KEY_FIELD_NUMBER: _ClassVar[int]
     CANCELED_OFFSETS_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
+    LOST_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    CANCELED_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[ReceivedRecord]
     delivery_id: int
     lease_ends_after: _duration_pb2.Duration
@@ -606,61 +608,75 @@ class ReceiveResponse(_message.Message):
     aside_blocks_key: bool
     canceled_offsets: _containers.RepeatedScalarFieldContainer[int]
     partition: int
-    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., delivery_id: _Optional[int] = ..., lease_ends_after: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., fencing_token: _Optional[int] = ..., fencing_scope: _Optional[str] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., all_settled: _Optional[bool] = ..., topic_id: _Optional[int] = ..., renewed_lease_ends_after: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., original_name: _Optional[str] = ..., decode_grace: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., aside_blocks_key: _Optional[bool] = ..., canceled_offsets: _Optional[_Iterable[int]] = ..., partition: _Optional[int] = ...) -> None: ...
+    lost_partitions: _containers.RepeatedScalarFieldContainer[int]
+    canceled_partitions: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., delivery_id: _Optional[int] = ..., lease_ends_after: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., fencing_token: _Optional[int] = ..., fencing_scope: _Optional[str] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., all_settled: _Optional[bool] = ..., topic_id: _Optional[int] = ..., renewed_lease_ends_after: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., original_name: _Optional[str] = ..., decode_grace: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., aside_blocks_key: _Optional[bool] = ..., canceled_offsets: _Optional[_Iterable[int]] = ..., partition: _Optional[int] = ..., lost_partitions: _Optional[_Iterable[int]] = ..., canceled_partitions: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class SettleRequest(_message.Message):
-    __slots__ = ("topic", "group", "member", "sequence", "settlements", "topic_id")
+    __slots__ = ("topic", "group", "member", "sequence", "settlements", "topic_id", "of_receive")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     SETTLEMENTS_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    OF_RECEIVE_FIELD_NUMBER: _ClassVar[int]
     topic: str
     group: str
     member: str
     sequence: int
     settlements: _containers.RepeatedCompositeFieldContainer[Settlement]
     topic_id: int
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., member: _Optional[str] = ..., sequence: _Optional[int] = ..., settlements: _Optional[_Iterable[_Union[Settlement, _Mapping]]] = ..., topic_id: _Optional[int] = ...) -> None: ...
+    of_receive: bool
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., member: _Optional[str] = ..., sequence: _Optional[int] = ..., settlements: _Optional[_Iterable[_Union[Settlement, _Mapping]]] = ..., topic_id: _Optional[int] = ..., of_receive: _Optional[bool] = ...) -> None: ...
 
 class SettleResponse(_message.Message):
-    __slots__ = ("lease_ends_after", "lost_offsets", "lost_count", "canceled_offsets")
+    __slots__ = ("lease_ends_after", "lost_offsets", "lost_count", "canceled_offsets", "lost_partitions", "canceled_partitions")
     LEASE_ENDS_AFTER_FIELD_NUMBER: _ClassVar[int]
     LOST_OFFSETS_FIELD_NUMBER: _ClassVar[int]
     LOST_COUNT_FIELD_NUMBER: _ClassVar[int]
     CANCELED_OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    LOST_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    CANCELED_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     lease_ends_after: _duration_pb2.Duration
     lost_offsets: _containers.RepeatedScalarFieldContainer[int]
     lost_count: int
     canceled_offsets: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, lease_ends_after: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., canceled_offsets: _Optional[_Iterable[int]] = ...) -> None: ...
+    lost_partitions: _containers.RepeatedScalarFieldContainer[int]
+    canceled_partitions: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, lease_ends_after: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., canceled_offsets: _Optional[_Iterable[int]] = ..., lost_partitions: _Optional[_Iterable[int]] = ..., canceled_partitions: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class FindReadyPartitionsRequest(_message.Message):
-    __slots__ = ("topic", "group", "partitions", "member", "topic_id", "wait")
+    __slots__ = ("topic", "group", "partitions", "member", "sequence", "topic_id", "wait")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     WAIT_FIELD_NUMBER: _ClassVar[int]
     topic: str
     group: str
     partitions: _containers.RepeatedScalarFieldContainer[int]
     member: str
+    sequence: int
     topic_id: int
     wait: _duration_pb2.Duration
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., member: _Optional[str] = ..., topic_id: _Optional[int] = ..., wait: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., member: _Optional[str] = ..., sequence: _Optional[int] = ..., topic_id: _Optional[int] = ..., wait: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class FindReadyPartitionsResponse(_message.Message):
-    __slots__ = ("ready_partitions", "unavailable_partitions", "partition_count")
+    __slots__ = ("ready_partitions", "unavailable_partitions", "partition_count", "delivered_partitions", "all_settled")
     READY_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     UNAVAILABLE_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     PARTITION_COUNT_FIELD_NUMBER: _ClassVar[int]
+    DELIVERED_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    ALL_SETTLED_FIELD_NUMBER: _ClassVar[int]
     ready_partitions: _containers.RepeatedScalarFieldContainer[int]
     unavailable_partitions: _containers.RepeatedCompositeFieldContainer[UnavailablePartition]
     partition_count: int
-    def __init__(self, ready_partitions: _Optional[_Iterable[int]] = ..., unavailable_partitions: _Optional[_Iterable[_Union[UnavailablePartition, _Mapping]]] = ..., partition_count: _Optional[int] = ...) -> None: ...
+    delivered_partitions: _containers.RepeatedScalarFieldContainer[int]
+    all_settled: bool
+    def __init__(self, ready_partitions: _Optional[_Iterable[int]] = ..., unavailable_partitions: _Optional[_Iterable[_Union[UnavailablePartition, _Mapping]]] = ..., partition_count: _Optional[int] = ..., delivered_partitions: _Optional[_Iterable[int]] = ..., all_settled: _Optional[bool] = ...) -> None: ...
 
 class UnavailablePartition(_message.Message):
     __slots__ = ("partition", "reason", "error", "leader")
