@@ -76,6 +76,7 @@ export const EXAMPLES: Readonly<Record<string, Example>> = {
   "ClusterService/GetLoadHistory": { any: { topic } },
   "ClusterService/Rebalance": { any: { validateOnly: true } },
 
+  "LogService/DeleteKeys": { any: { topic, keyPrefix: key } },
   "TopicService/EraseDeletedKeys": { any: { topic } },
   "TopicService/TrimTopic": inOnePartition({ topic, beforeOffset: "1" }),
   "GroupService/DeleteGroup": { any: inGroup },

@@ -164,6 +164,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
     read_offset: ANY,
     before_offset: ANY,
   },
+  "proglog.v1.DeleteKeysRequest": { topic: TOPIC, key: { min: 0, max: 16 * KIB } },
 
   "proglog.v1.Subscription": {
     read: { min: 1, max: 1 },

@@ -149,9 +149,11 @@ export interface Change {
 
 /** What the audit log records of a deletion. */
 export interface Deletion {
-  readonly deed: "Deleted keys" | "Made streams expire";
+  readonly deed: "Deleted keys" | "Deleted and erased keys" | "Made streams expire";
   readonly topic: string;
   readonly keyCount: number;
+  /** The unfinished jobs that were canceled. */
+  readonly jobCount?: number;
 }
 
 /** Authenticates and authorizes requests, and schedules the appends of different callers. */

@@ -3,12 +3,12 @@ import type { ErasureCall, TopicNeed } from "../cluster/cluster-view.ts";
 import type { StoredSettingName, TopicSettings } from "../topics/definitions/settings.ts";
 import type { Growth } from "../topics/topics.ts";
 import { ANY_PART, WHOLE_TOPIC } from "./access/topic-use.ts";
-import { type Margin, marginOf } from "./admission/deadlines.ts";
 import type { RequestContext } from "./context.ts";
 import { requirePosition } from "./log/positions.ts";
 import type { StartRequest } from "./log/selection.ts";
 import { placeOf, toOffset } from "./log/selection.ts";
 import { preferCommitted, requireNative } from "./log/stable-offset.ts";
+import { workEndMs } from "./log/work-time.ts";
 import type { NodeSource } from "./node-source.ts";
 import type { ConsistentRead, PageRequest, TopicRequest } from "./operation.ts";
 import {
@@ -172,28 +172,16 @@ export const TRIM_TOPIC = operation(TO_LEADER, async (node, request: TrimRequest
   return await topic.trim(beforeOffset, { caller });
 });
 
-/** How long an erasure without a deadline is waited for. */
-const ERASURE_WAIT_MS = 60_000;
-
-/** A call gets ERASURE_PENDING so long before its deadline. */
-const ERASURE_MARGIN: Margin = { msMax: 1_000, part: 0.25 };
-
 export const ERASE_DELETED_KEYS = operation(
   withUse(TO_LEADER, () => WHOLE_TOPIC),
   (node, request: TopicRequest & Pick<ErasureCall, "selector">, caller) => {
     const { name: topic, id: topicId } = node.topicOf(request).info;
-    const { deadlineMs, giveUpMs, server } = caller;
-    const nowMs = server.clock.monotonicMs();
-    const endMs =
-      deadlineMs === undefined
-        ? nowMs + ERASURE_WAIT_MS
-        : giveUpMs - marginOf(giveUpMs - nowMs, ERASURE_MARGIN);
     return node.view.eraseDeletedKeys({
       topic,
       topicId,
       selector: request.selector,
       caller,
-      endMs,
+      endMs: workEndMs(caller),
     });
   },
 );

@@ -27,6 +27,7 @@ import {
   type JobAddress,
   type JobCaller,
   type JobState,
+  type KeyJobsCall,
   type RescheduleCall,
   type SearchedJobs,
   type SkipCall,
@@ -35,7 +36,8 @@ import { IN_FLIGHT } from "./groups/open-record.ts";
 import type { GroupState } from "./groups/state.ts";
 import type { GroupsHandle } from "./groups-handle.ts";
 import { listBlocking } from "./jobs/blocking.ts";
-import { cancelDelayedJobs, skipJobs } from "./jobs/bulk-cancellation.ts";
+import { cancelDelayedJobs, forgottenIdOf, skipJobs } from "./jobs/bulk-cancellation.ts";
+import { KeyJobs } from "./jobs/key-jobs.ts";
 import { listQueued } from "./jobs/queued.ts";
 import { jobAt, openJob } from "./jobs/status.ts";
 import { JobWaiters } from "./jobs/waiters.ts";
@@ -44,9 +46,6 @@ import type { PartitionJobs } from "./topics.ts";
 
 /** The longest time for which a consumer group postpones a job. */
 const POSTPONED_MS_MAX = 7 * DAY_MS;
-
-/** An offset at which no ID can be forgotten. Without any, a request to stop a job would free the ID at the job's own offset. */
-const NO_RECORD = Number.MAX_SAFE_INTEGER;
 
 const UNCHANGEABLE: readonly JobState[] = ["running", "done", "canceled", "unknown"];
 
@@ -111,8 +110,7 @@ export class JobsHandle implements PartitionJobs {
     for (;;) {
       const found = await this.#find(call, caller);
       const { offset, originalOffset, state, isCancelRequested } = found.job;
-      const appended = originalOffset ?? offset;
-      const forgetsIdAt = this.#led.replica.state.keepsIdAt(appended) ? NO_RECORD : appended;
+      const forgetsIdAt = forgottenIdOf(this.#led, originalOffset ?? offset);
       const effects = { forgetsIdAt, requestHash: undefined };
       if (state === "canceled") {
         this.#checkScope(call, found.place);
@@ -144,6 +142,10 @@ export class JobsHandle implements PartitionJobs {
 
   cancelDelayed(offsets: readonly number[], caller: JobCaller): Promise<number> {
     return cancelDelayedJobs(this.#led, this.#delays, offsets, caller);
+  }
+
+  cancelOfKeys(call: KeyJobsCall, caller: JobCaller): Promise<number | undefined> {
+    return new KeyJobs(this.#groups, this.#delays, this.#admitChange, call, caller).run();
   }
 
   async reschedule(call: RescheduleCall, caller: JobCaller): Promise<Job> {

@@ -31,6 +31,7 @@ import type {
   JobAddress,
   JobCaller,
   JobCounts,
+  KeyJobsCall,
   RescheduleCall,
   SearchedJobs,
   SkipCall,
@@ -518,6 +519,11 @@ export interface PartitionJobs {
   /** As {@link PartitionGroups.skipDeadLetters} and {@link PartitionDelays.cancel}, but these also free the record IDs. */
   skip(call: SkipCall, caller: JobCaller): Promise<number>;
   cancelDelayed(offsets: readonly number[], caller: JobCaller): Promise<number>;
+  /**
+   * Takes one step in canceling the unfinished jobs that a tombstone of their key follows, in all consumer groups.
+   * @returns the `from` of the next step, or undefined if there are no more such jobs
+   */
+  cancelOfKeys(call: KeyJobsCall, caller: JobCaller): Promise<number | undefined>;
   reschedule(call: RescheduleCall, caller: JobCaller): Promise<Job>;
   listQueued(group: string, fromOffset: number, limit: number): Promise<SearchedJobs>;
   listRunning(group: string, fromOffset: number, limit: number): readonly Job[];

@@ -8,6 +8,7 @@ import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
 import { ERASE_OFF } from "../../base/setting-definitions.ts";
 import { waitFor } from "../../base/wait.ts";
 import { membersOf } from "../../raft/core.ts";
+import { erasureOff } from "../../topics/definitions/errors.ts";
 import { erasableEndOf } from "../../topics/erasure/aborted-eraser.ts";
 import { UNKNOWN } from "../../topics/keys/key-query.ts";
 import type { KeySelector } from "../../topics/records/reads.ts";
@@ -157,11 +158,7 @@ export class ImmediateErasure {
       before,
     );
     if ((machine.state.settings.eraseDeletedKeys ?? ERASE_OFF) === ERASE_OFF)
-      throw new ProglogError(
-        "ERASURE_OFF",
-        `Cannot erase the deleted keys of topic "${entry.name}": it keeps their histories, because its setting erase-deleted-keys is off`,
-        { metadata: { topic: entry.name } },
-      );
+      throw erasureOff(entry.name);
     if (cause === "archive") {
       const timeoutMs = Math.max(0, this.#endMs - node.clock.monotonicMs()) / 2;
       await archiver.lastUploads.flush({ topicIds: [entry.id], timeoutMs });

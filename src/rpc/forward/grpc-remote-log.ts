@@ -26,6 +26,8 @@ import { LogService } from "../../gen/proglog/v1/log_service_pb.ts";
 import { Durability, ReadConsistency, ReadDirection } from "../../gen/proglog/v1/record_pb.ts";
 import { TopicService } from "../../gen/proglog/v1/topic_service_pb.ts";
 import type { AppendRequest } from "../../service/log/append.ts";
+import { writeResumeToken } from "../../service/log/deletion-progress.ts";
+import type { DeletedCounts, DeleteKeysRequest } from "../../service/log/deletion-tally.ts";
 import type { LatestRequest, LatestResult } from "../../service/log/latest.ts";
 import type { ReadRequest, ReadResult } from "../../service/log/read.ts";
 import type { RemoteLog } from "../../service/log/remote-log.ts";
@@ -41,6 +43,7 @@ import { bytesOf } from "../calls/envelope.ts";
 import { toDuration } from "../fields.ts";
 import { toOptionsMessage } from "../messages/record-options.ts";
 import { GROUP_DEPTH_MAX, WireReader } from "../protobuf.ts";
+import { callMethod } from "./call-method.ts";
 import type { ForwardingClient } from "./forwarding-client.ts";
 
 const { method: METHODS } = LogService;
@@ -137,6 +140,23 @@ export class GrpcRemoteLog implements RemoteLog {
       return result?.slice;
     };
     return { topicId, cleanOffset, slices: { next, close: () => source.close() } };
+  }
+
+  async deleteKeys(attempt: Attempt, request: DeleteKeysRequest): Promise<DeletedCounts> {
+    const { erase, progress, selector, validateOnly } = request;
+    const { keyCount, jobCount, keepsHistory } = await callMethod(
+      this.#client,
+      attempt,
+      METHODS.deleteKeys,
+      {
+        ...toTopicFields(request),
+        ...(selector.isPrefix ? { keyPrefix: selector.key } : { key: selector.key }),
+        erase,
+        validateOnly,
+        resumeToken: writeResumeToken(progress, request),
+      },
+    );
+    return { keyCount: Number(keyCount), jobCount: Number(jobCount), keepsHistory };
   }
 
   async getBounds(attempt: Attempt, request: ConsistentRead): Promise<TopicBounds> {

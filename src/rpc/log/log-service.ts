@@ -48,6 +48,7 @@ import type {
   UnaryMethod,
 } from "../method.ts";
 import { ONE, recordsAt } from "../record-count.ts";
+import { DELETE_KEYS_METHOD } from "./delete-keys.ts";
 import { GET_LATEST_METHOD } from "./get-latest.ts";
 import { LIST_KEYS_METHOD } from "./list-keys.ts";
 import { toPlaces } from "./places.ts";
@@ -80,6 +81,7 @@ export function logService(limits: RequestLimits) {
     consumeStream: consumeStream(),
     getLatest: GET_LATEST_METHOD,
     listKeys: LIST_KEYS_METHOD,
+    deleteKeys: DELETE_KEYS_METHOD,
   } satisfies Record<string, Method>;
 }
 

@@ -14,6 +14,7 @@ interface Tally extends Deletion {
   readonly caller: string;
   /** The keys that no entry has counted yet. */
   keyCount: number;
+  jobCount: number;
 }
 
 /** The audit log's entries for deletions. They never name a key, which the log would keep after its erasure. */
@@ -39,7 +40,8 @@ export class DeletionAudit {
     );
   }
 
-  #add(context: RequestContext, { deed, topic, keyCount }: Deletion, outcome: string): void {
+  #add(context: RequestContext, deletion: Deletion, outcome: string): void {
+    const { deed, topic, keyCount, jobCount = 0 } = deletion;
     const idOf = (caller: string) => `${deed} ${topic} ${caller}`;
     const { access, server, writer = "unknown" } = context;
     const isOneOfMany =
@@ -50,10 +52,17 @@ export class DeletionAudit {
     const known = this.#tallies.get(idOf(caller));
     if (known !== undefined) {
       known.keyCount += keyCount;
+      known.jobCount += jobCount;
       return;
     }
-    this.#logger.info(deed, { ...fieldsOf(context), caller, topic, keyCount, outcome });
-    this.#tallies.set(idOf(caller), { deed, caller, topic, keyCount: 0 });
+    this.#logger.info(deed, {
+      ...fieldsOf(context),
+      caller,
+      topic,
+      ...countsOf(deletion),
+      outcome,
+    });
+    this.#tallies.set(idOf(caller), { deed, caller, topic, keyCount: 0, jobCount: 0 });
     if (this.#tallies.size === 1) this.#beginPeriod(server.draining);
   }
 
@@ -63,11 +72,16 @@ export class DeletionAudit {
     const end = () => {
       cancel();
       unsubscribe?.();
-      for (const { deed, ...fields } of this.#tallies.values())
-        if (fields.keyCount > 0) this.#logger.info(deed, fields);
+      for (const { deed, caller, topic, ...counts } of this.#tallies.values())
+        if (counts.keyCount + counts.jobCount > 0)
+          this.#logger.info(deed, { caller, topic, ...countsOf(counts) });
       this.#tallies.clear();
     };
     const cancel = this.#clock.schedule(PERIOD_MS, end);
     unsubscribe = onAbort(draining, end);
   }
+}
+
+function countsOf({ keyCount, jobCount = 0 }: Pick<Deletion, "keyCount" | "jobCount">) {
+  return { keyCount, ...(jobCount > 0 && { jobCount }) };
 }

@@ -159,6 +159,8 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.v1.LogService/ConsumeStream": READ,
   "proglog.v1.LogService/GetLatest": READ,
   "proglog.v1.LogService/ListKeys": READ,
+  // It writes its own audit entry, which has the counts.
+  "proglog.v1.LogService/DeleteKeys": { ...MANAGE, narrow: "delete", isAudited: false },
 
   // Each subscription is checked as a ConsumeStream.
   "proglog.v1.FollowService/Follow": FOLLOW,

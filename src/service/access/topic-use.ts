@@ -11,7 +11,7 @@ import type { RecordOptions } from "../../topics/records/appends.ts";
 export interface TopicUse {
   /** The keys or consumer groups. The empty name stands for all of them, and for a record without a key. */
   readonly names: readonly string[];
-  /** The request reads every key that begins with this. */
+  /** The request reads or deletes every key that begins with this. */
   readonly prefix?: string | undefined;
   /** The keys of a condition. The caller must be allowed to read or to append each of them. */
   readonly watched?: readonly string[] | undefined;
@@ -98,7 +98,7 @@ export function refusalOfUse(
   if (foreign !== undefined) return refuse(`${ofOne} ${shown(foreign)}`, lacks(action), action);
   if (prefix !== undefined && !coversPrefix(patterns, prefix)) {
     const why = `does not have the "${action}" permission on every key that begins with it`;
-    return refuse(`read prefix ${shown(prefix)}`, why, action);
+    return refuse(`${action} prefix ${shown(prefix)}`, why, action);
   }
   // A topic has limited room for waiting records, and one of them holds back the retention of all later records.
   const isTrusted = patterns.includes("*") && !caller.isPublic;

@@ -18,7 +18,8 @@ import { encodeRecords, isTombstone } from "../../topics/records/record.ts";
 import { namesStates, STATE_PREFIX_BYTES } from "../../topics/records/stream-records.ts";
 import type { Partition } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
-import { type ListPart, PAGE_BYTES_MAX } from "./key-page.ts";
+import { PAGE_SIZE_MAX } from "../limits.ts";
+import { type ListPart, PAGE_BYTES_MAX, readKeyPage } from "./key-page.ts";
 import { LatestSearch } from "./latest-search.ts";
 import { measureStored } from "./slices.ts";
 
@@ -27,6 +28,43 @@ interface Found {
   readonly appendTimeUs: number;
   readonly body: Uint8Array;
   readonly key: Uint8Array;
+}
+
+/** Where a list continues. */
+interface Position {
+  readonly part: number;
+  /** The offset as of which the keys are listed. */
+  readonly readOffset: number;
+  /** The earlier pages of this part have covered the records from this offset on. */
+  readonly before: number;
+}
+
+/**
+ * Reads one page. The caller must have reserved its memory.
+ * @returns "compacted" if the list must begin again, because compaction has passed its offset
+ */
+export async function readDeletableKeys(
+  topic: Partition,
+  selector: KeySelector,
+  position: Position,
+  context: RequestContext,
+): Promise<{ keys: Uint8Array[]; next: Position | undefined } | "compacted"> {
+  const { part, readOffset, before } = position;
+  const parts = deletableParts(topic, selector, position, context);
+  const { runs, resumeOffset } = await readKeyPage(topic, context, {
+    ...elementAt(parts, part),
+    readOffset,
+    before,
+    omitsValues: true,
+    keysMax: context.meter?.portionOf("records", PAGE_SIZE_MAX) ?? PAGE_SIZE_MAX,
+    measure: measureStored,
+  });
+  if (Math.min(topic.compaction?.endOffset ?? 0, topic.status().nextOffset) > readOffset)
+    return "compacted";
+  const keys = runs.flatMap(({ run }) => recordsOf(run).map(({ key }) => key));
+  if (resumeOffset > 0) return { keys, next: { ...position, before: resumeOffset } };
+  const isLast = part + 1 === parts.length;
+  return { keys, next: isLast ? undefined : { part: part + 1, readOffset, before: readOffset } };
 }
 
 /** @param part the one that the list has reached, possibly on a replica that has removed more */

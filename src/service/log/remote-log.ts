@@ -3,6 +3,7 @@ import type { ConsistentRead } from "../operation.ts";
 import type { Attempt } from "../service.ts";
 import type { TopicBounds } from "../topics.ts";
 import type { AppendRequest } from "./append.ts";
+import type { DeletedCounts, DeleteKeysRequest } from "./deletion-tally.ts";
 import type { LatestRequest, LatestResult } from "./latest.ts";
 import type { ReadRequest, ReadResult } from "./read.ts";
 import type { TailRequest, TailResult } from "./tail.ts";
@@ -16,5 +17,6 @@ export interface RemoteLog {
   read(attempt: Attempt, request: ReadRequest): Promise<ReadResult>;
   readLatest(attempt: Attempt, request: LatestRequest): Promise<LatestResult>;
   tail(attempt: Attempt, request: TailRequest): Promise<TailResult>;
+  deleteKeys(attempt: Attempt, request: DeleteKeysRequest): Promise<DeletedCounts>;
   getBounds(attempt: Attempt, request: ConsistentRead): Promise<TopicBounds>;
 }

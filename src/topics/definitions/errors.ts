@@ -134,6 +134,14 @@ export function topicReplaced(topic: string, topicId: number, wantedId: number):
   );
 }
 
+export function erasureOff(topic: string): ProglogError {
+  return new ProglogError(
+    "ERASURE_OFF",
+    `Cannot erase the deleted keys of topic "${topic}": it keeps their histories, because its setting erase-deleted-keys is off`,
+    { metadata: { topic } },
+  );
+}
+
 export function outOfRange(
   topic: string,
   offset: number,

@@ -23,6 +23,14 @@ export interface SkippingGroups {
 /** Forgetting an ID searches all older ones, so only this many share an entry. */
 const IDS_AT_ONCE = 50;
 
+/** An offset at which no ID can be forgotten. Without any, a request to stop a job would free the ID at the job's own offset. */
+const NO_RECORD = Number.MAX_SAFE_INTEGER;
+
+/** The `forgetsIdAt` of the cancellation of the job that was appended at this offset. */
+export function forgottenIdOf({ replica }: LedGroups, appended: number): number {
+  return replica.state.keepsIdAt(appended) ? NO_RECORD : appended;
+}
+
 export async function skipJobs(
   groups: SkippingGroups,
   delays: Releaser,

@@ -88,6 +88,11 @@ export class RecordIdTable {
     return this.count === 0 ? 0 : this.#timesUs[this.#end - 1]!;
   }
 
+  /** The offset of the oldest record whose ID is in the table. It is infinite if the table is empty. */
+  get oldestOffset(): number {
+    return this.count === 0 ? Number.POSITIVE_INFINITY : this.#offsets[this.#first]!;
+  }
+
   /** Whether an append could repeat one of its IDs, or an evicted one. */
   get hasAny(): boolean {
     return this.count > 0 || (this.evicted?.endOffset ?? 0) > 0;

@@ -220,6 +220,10 @@ const PREPARATIONS: Readonly<Record<string, (scene: Scene) => Fields | Promise<F
     return { topic: scene.addressOf(topic) };
   },
   ListKeys: () => ({ beforeOffset: 0n }),
+  DeleteKeys: async (scene) => {
+    await scene.append(KEY);
+    return { key: encodeText(KEY) };
+  },
   FindOffset: () => ({ start: { case: "lastRecords", value: 1n } }),
   Commit: ({ topic }) => ({ id: newName(), appends: [{ topic, records: RECORDS }] }),
 

@@ -1,6 +1,7 @@
 /* The types of `Topic.jobs`. The messages with the same names in `group_service.proto` describe the fields. */
 import type { Abortable } from "../../../base/abortable.ts";
 import type { ReadWaiter } from "../../records/read-waiter.ts";
+import type { KeySelector } from "../../records/reads.ts";
 import type { Failure } from "../failures.ts";
 import type { Ending } from "./endings.ts";
 
@@ -70,6 +71,18 @@ export interface SkipCall {
   readonly group: string;
   readonly offsets: readonly number[];
   readonly includesRetrying: boolean;
+}
+
+export interface KeyJobsCall {
+  readonly selector: Pick<KeySelector, "key" | "isPrefix">;
+  /** The earlier steps have covered the jobs below this offset. */
+  readonly from: number;
+  /** Only the tombstones below this offset count. */
+  readonly before: number;
+  /** Counts the jobs as if each key had a tombstone at `before`, and cancels none. */
+  readonly isDryRun: boolean;
+  /** Is told of jobs as they are canceled, so that a step that fails has counted them too. */
+  count(jobCount: number): void;
 }
 
 /** The jobs that a search of limited length has found. */

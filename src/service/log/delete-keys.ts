@@ -1,0 +1,30 @@
+/*
+ * `LogService.DeleteKeys` (ADR 105).
+ *
+ * | step | file | what happens |
+ * | --- | --- | --- |
+ * | 1 | `topic-deletion.ts` | If the keys may be in several partitions, the server that was called sends a part to the leader of each. |
+ * | 2 | `partition-deletion.ts`, `deletable-keys.ts` | The leader lists the keys page by page, and appends their tombstones. |
+ * | 3 | `topics/jobs/key-jobs.ts` | It cancels the unfinished jobs that precede a tombstone of their key. |
+ * | 4 | `cluster/maintenance/immediate-erasure.ts` | On request, it erases the records. |
+ * | 5 | `deletion-tally.ts`, `deletion-progress.ts` | A failure reports the counts, and a token with which the next call continues. |
+ */
+import { useOfKeys, useOfPrefix, WHOLE_TOPIC } from "../access/topic-use.ts";
+import { type Operation, TO_LEADER, withUse } from "../operation.ts";
+import { partitionOfKeys } from "../routing/partition-choice.ts";
+import type { DeletedCounts, DeleteKeysRequest } from "./deletion-tally.ts";
+import { PartitionDeletion } from "./partition-deletion.ts";
+import { TopicDeletion } from "./topic-deletion.ts";
+
+export const DELETE_KEYS: Operation<DeleteKeysRequest, DeletedCounts> = {
+  ...withUse(TO_LEADER, ({ erase, selector: { key, isPrefix } }: DeleteKeysRequest) => {
+    // An erasure also hurries that of all other deleted keys.
+    if (erase) return WHOLE_TOPIC;
+    return isPrefix ? useOfPrefix(key) : useOfKeys([key]);
+  }),
+  partitionOf: ({ selector: { key, isPrefix } }, topic) =>
+    isPrefix ? undefined : partitionOfKeys([key], topic),
+  serve: async (node, request, context) =>
+    await new PartitionDeletion(node, request, context).run(),
+  serveWhole: async (whole, request) => await new TopicDeletion(DELETE_KEYS, whole, request).run(),
+};

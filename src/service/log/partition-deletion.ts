@@ -1,0 +1,145 @@
+/* `DeleteKeys` at the leader of one partition. */
+import { hasReason, ProglogError } from "../../base/errors.ts";
+import { topicOfName } from "../../base/partitions.ts";
+import { pause } from "../../base/pause.ts";
+import { ERASE_OFF } from "../../base/setting-definitions.ts";
+import { erasureOff } from "../../topics/definitions/errors.ts";
+import { checkKeyBelongs } from "../../topics/records/partitioning.ts";
+import { encodeRecords } from "../../topics/records/record.ts";
+import type { Partition } from "../../topics/topics.ts";
+import type { RequestContext } from "../context.ts";
+import type { NodeSource } from "../node-source.ts";
+import { checkAppend } from "./append.ts";
+import { readDeletableKeys } from "./deletable-keys.ts";
+import { ERASURE, firstPlaceIn, JOBS, type Place } from "./deletion-progress.ts";
+import {
+  type DeletedCounts,
+  type DeleteKeysRequest,
+  DeletionTally,
+  deletionPending,
+} from "./deletion-tally.ts";
+import { requireCommitted } from "./stable-offset.ts";
+import { workEndMs } from "./work-time.ts";
+
+export class PartitionDeletion {
+  readonly #node: NodeSource;
+  readonly #topic: Partition;
+  readonly #request: DeleteKeysRequest;
+  readonly #context: RequestContext;
+  readonly #tally: DeletionTally;
+  readonly #endMs: number;
+  #place: Place;
+
+  constructor(node: NodeSource, request: DeleteKeysRequest, context: RequestContext) {
+    const topic = node.topicOf(request);
+    const { index = 0, topic: whole = topic.info } = topic.partition ?? {};
+    this.#node = node;
+    this.#topic = topic;
+    this.#request = request;
+    this.#context = context;
+    const { workMs = Number.POSITIVE_INFINITY } = request.progress.part ?? {};
+    this.#endMs = Math.min(workEndMs(context), context.server.clock.monotonicMs() + workMs);
+    this.#tally = new DeletionTally(request, whole, context);
+    this.#place = this.#tally.start.places[0] ?? firstPlaceIn(index);
+  }
+
+  run(): Promise<DeletedCounts> {
+    return this.#tally.report(
+      () => this.#work(),
+      () => ({ nextPartition: 0, places: [this.#place] }),
+    );
+  }
+
+  async #work(): Promise<void> {
+    const [topic, context] = [this.#topic, this.#context];
+    const { erase, named, selector, validateOnly } = this.#request;
+    const { clock, draining } = context.server;
+    if (!selector.isPrefix) checkKeyBelongs(topic.partition, selector.key);
+    await topic.confirm({ caller: context });
+    const keepsHistory = topic.info.effectiveSettings.eraseDeletedKeys === ERASE_OFF;
+    if (erase && keepsHistory) throw erasureOff(topicOfName(named));
+    this.#tally.keepsHistory = keepsHistory;
+    for (let isFirst = true; this.#place.stage < ERASURE; isFirst = false) {
+      if (context.reason !== undefined) throw context.reason;
+      if (draining.aborted) throw draining.reason;
+      // Every call takes a step, so that even short ones make progress.
+      const waitMs = context.meter?.waitMs ?? 0;
+      if (!isFirst && clock.monotonicMs() + waitMs >= this.#endMs) throw deletionPending(named);
+      // Reads from memory let no other work run.
+      if (!isFirst) await pause(clock, waitMs);
+      this.#place = await (this.#place.stage < JOBS ? this.#deletePage() : this.#cancelJobs());
+    }
+    if (!erase || validateOnly || this.#tally.start.part?.defersErasure) return;
+    const { name, id: topicId } = topic.info;
+    const call = { topic: name, topicId, selector, caller: context, endMs: this.#endMs };
+    await this.#node.view.eraseDeletedKeys(call);
+  }
+
+  async #deletePage(): Promise<Place> {
+    const [topic, context] = [this.#topic, this.#context];
+    const { selector, validateOnly } = this.#request;
+    if (this.#place.endOffset === 0) {
+      // A list ends at the stable offset, and would omit the keys behind an open transaction.
+      const keys = selector.isPrefix ? undefined : [selector.key];
+      await requireCommitted(topic, { keys, purpose: "delete keys in" }, context);
+      const { nextOffset } = topic.status();
+      this.#place = { ...this.#place, endOffset: nextOffset, offset: nextOffset };
+    }
+    const place = this.#place;
+    const position = { part: place.stage, readOffset: place.endOffset, before: place.offset };
+    return await context.reserving(async () => {
+      const page = await readDeletableKeys(topic, selector, position, context);
+      if (page === "compacted") {
+        if (validateOnly) this.#tally.add(-place.listedCount, 0);
+        return firstPlaceIn(place.partition);
+      }
+      if (validateOnly) this.#tally.add(page.keys.length, 0);
+      else await this.#appendTombstones(page.keys);
+      const listedCount = place.listedCount + page.keys.length;
+      if (page.next !== undefined)
+        return { ...place, stage: page.next.part, offset: page.next.before, listedCount };
+      const { logEndOffset } = topic.status();
+      return { ...place, stage: JOBS, endOffset: logEndOffset, offset: 0, listedCount: 0 };
+    });
+  }
+
+  /** Halves a batch for as long as it is too large. */
+  async #appendTombstones(keys: readonly Uint8Array[]): Promise<void> {
+    if (keys.length === 0) return;
+    const context = this.#context;
+    const records = encodeRecords(keys.map((key) => ({ key, isTombstone: true })));
+    const batch = { topic: this.#request.topic, records };
+    try {
+      checkAppend(batch, context.server.limits);
+      await this.#topic.produce(batch, { caller: context, span: context.span, sender: context });
+      this.#tally.add(keys.length, 0);
+    } catch (thrown) {
+      if (!hasReason(thrown, "BATCH_TOO_LARGE") || keys.length === 1) this.#writeFailed(thrown);
+      const half = Math.ceil(keys.length / 2);
+      await this.#appendTombstones(keys.slice(0, half));
+      await this.#appendTombstones(keys.slice(half));
+    }
+  }
+
+  async #cancelJobs(): Promise<Place> {
+    const place = this.#place;
+    const { selector, validateOnly } = this.#request;
+    const call = {
+      selector,
+      from: place.offset,
+      before: Math.min(place.endOffset, this.#topic.status().logEndOffset),
+      isDryRun: validateOnly,
+      count: (jobCount: number) => this.#tally.add(0, jobCount),
+    };
+    const offset = await this.#topic.jobs
+      .cancelOfKeys(call, this.#context)
+      .catch((thrown: unknown) => this.#writeFailed(thrown));
+    return offset === undefined ? { ...place, stage: ERASURE } : { ...place, offset };
+  }
+
+  #writeFailed(thrown: unknown): never {
+    if (!(thrown instanceof ProglogError) || thrown.metadata["outcome"] === "unknown")
+      this.#tally.hasUncounted = true;
+    throw thrown;
+  }
+}
