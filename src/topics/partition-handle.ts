@@ -38,6 +38,7 @@ import { IdLookups } from "./keys/id-lookups.ts";
 import { type OffsetRange, UNKNOWN } from "./keys/key-query.ts";
 import { PartitionKeyedRecords, type SearchedPartition } from "./keys/keyed-records.ts";
 import { readLastRecords } from "./keys/last-records.ts";
+import { type KeyWalk, OrderedKeys, type OrderedQuery } from "./keys/ordered-keys.ts";
 import { StreamRecordsEnd } from "./keys/stream-records-end.ts";
 import { clientIdOf, ownedId } from "./producers/producer-owners.ts";
 import { type AppendedBatch, IN_FLIGHT_MAX } from "./producers/producers.ts";
@@ -853,6 +854,12 @@ export class PartitionHandle implements Partition {
       this.status(); // throws when the topic was deleted
       throw error;
     }
+  }
+
+  walkKeys(query: OrderedQuery): KeyWalk {
+    if (!query.isPrefix) checkKeyBelongs(this.partition, query.key);
+    const walk = new OrderedKeys(this.#replica, query);
+    return { next: (...step) => this.#reading(undefined, () => walk.next(...step)) };
   }
 
   async lastTombstoneOf(key: Uint8Array, range: OffsetRange): Promise<number | undefined> {

@@ -39,6 +39,7 @@ import type {
 import type { Lag } from "./groups/lag.ts";
 import type { Halt, HeldRecords } from "./groups/state.ts";
 import type { OffsetRange } from "./keys/key-query.ts";
+import type { KeyWalk, OrderedQuery } from "./keys/ordered-keys.ts";
 import type {
   DeduplicationStatus,
   DuplicateRecord,
@@ -399,6 +400,8 @@ export interface Partition extends PartitionView {
     before: number,
     bytesMax: number,
   ): Promise<(RecordRun | undefined)[]>;
+  /** The latest record of each selected key, as {@link select} has it, in the order of the keys. @throws WRONG_PARTITION */
+  walkKeys(query: OrderedQuery): KeyWalk;
   /** The offset of the last committed tombstone of a key in the range, whether or not it erases. It waits for the index. */
   lastTombstoneOf(key: Uint8Array, range: OffsetRange): Promise<number | undefined>;
   /** Undefined if the topic has no record IDs and has evicted none. */

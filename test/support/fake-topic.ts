@@ -181,6 +181,7 @@ export class FakeTopic implements Partition {
     return [];
   }
 
+  readonly walkKeys = () => ({ next: async () => ({ records: [], through: undefined }) });
   readonly erasedKeysOffset = 0;
   readonly mayHideHistories = false;
   readonly findDeletedSince = async (keys: readonly Uint8Array[]) => keys.map(() => false);

@@ -15,6 +15,7 @@ import {
   CONSUMED_RECORD_RECORD_NUMBER,
   GET_LATEST_RESPONSE_RESULTS_NUMBER,
   LATEST_RECORD_RECORD_NUMBER,
+  LIST_KEYS_RESPONSE_RECORDS_NUMBER,
   PRODUCE_REQUEST_RECORDS_TAG,
 } from "../../gen/fields.ts";
 import type {
@@ -29,6 +30,7 @@ import type { AppendRequest } from "../../service/log/append.ts";
 import { writeResumeToken } from "../../service/log/deletion-progress.ts";
 import type { DeletedCounts, DeleteKeysRequest } from "../../service/log/deletion-tally.ts";
 import type { LatestRequest, LatestResult } from "../../service/log/latest.ts";
+import type { ListKeysRequest, ListKeysResult } from "../../service/log/list-keys.ts";
 import type { ReadRequest, ReadResult } from "../../service/log/read.ts";
 import type { RemoteLog } from "../../service/log/remote-log.ts";
 import type { End, Selection, Start } from "../../service/log/selection.ts";
@@ -45,6 +47,7 @@ import { toOptionsMessage } from "../messages/record-options.ts";
 import { GROUP_DEPTH_MAX, WireReader } from "../protobuf.ts";
 import { callMethod } from "./call-method.ts";
 import type { ForwardingClient } from "./forwarding-client.ts";
+import { toListFields, toListResult } from "./list-fields.ts";
 
 const { method: METHODS } = LogService;
 
@@ -114,6 +117,18 @@ export class GrpcRemoteLog implements RemoteLog {
       return toSlice(response, records, 0, endOffset);
     });
     return { slices, readOffset: endOffset, topicId: Number(position.topicId) };
+  }
+
+  async listKeys(attempt: Attempt, request: ListKeysRequest): Promise<ListKeysResult> {
+    const { input, output } = METHODS.listKeys;
+    const message = encode(input, {
+      ...toTopicFields(request),
+      ...toListFields(request),
+      consistency: toConsistencyField(request),
+    });
+    const response = await this.#call(attempt, METHODS.listKeys, message);
+    const { items, rest } = splitRepeated(response, LIST_KEYS_RESPONSE_RECORDS_NUMBER);
+    return toListResult(request, fromBinary(output, rest), toSlice(response, items, 0, 0));
   }
 
   async tail(attempt: Attempt, request: TailRequest): Promise<TailResult> {

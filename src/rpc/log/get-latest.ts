@@ -17,8 +17,7 @@ import { toConsistency, toOffsetValue, toTopicRequest } from "../fields.ts";
 import { limitForJson } from "../message-method.ts";
 import type { Encoded, UnaryMethod } from "../method.ts";
 import { recordsAt } from "../record-count.ts";
-import { encodeHeld } from "./held-records.ts";
-import { encodeLatestResponse, sizesFor } from "./responses.ts";
+import { encodeConsumed, encodeLatestResponse, sizesFor } from "./responses.ts";
 
 /** LogService.GetLatest. */
 export const GET_LATEST_METHOD: UnaryMethod<LatestRequest, WholeLatestResult> = {
@@ -47,7 +46,9 @@ export const GET_LATEST_METHOD: UnaryMethod<LatestRequest, WholeLatestResult> = 
 function encodeWhole(whole: NonNullable<WholeLatestResult["whole"]>, topicId: number): Encoded {
   const message = new ByteWriter();
   for (const record of whole.records)
-    message.u8(GET_LATEST_RESPONSE_RESULTS_TAG).sized(record ? encodeHeld(record) : EMPTY_BYTES);
+    message
+      .u8(GET_LATEST_RESPONSE_RESULTS_TAG)
+      .sized(record ? encodeConsumed(record) : EMPTY_BYTES);
   const rest = create(GetLatestResponseSchema, {
     topicId: BigInt(topicId),
     snapshots: whole.snapshots.map((one) => ({

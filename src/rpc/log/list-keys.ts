@@ -1,76 +1,112 @@
-import { create, toBinary } from "@bufbuild/protobuf";
+import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { concat } from "../../base/bytes.ts";
 import { LIST_KEYS_RESPONSE_RECORDS_NUMBER } from "../../gen/fields.ts";
 import {
+  KeyOrder,
   ListKeysRequestSchema,
   ListKeysResponseSchema,
   type ListKeysRequest as Message,
 } from "../../gen/proglog/v1/log_service_pb.ts";
-import { crc32 } from "../../platform/crc32.ts";
-import {
-  LIST_KEYS,
-  type ListKeysRequest,
-  type ListKeysResult,
-  type ListPosition,
-} from "../../service/log/list-keys.ts";
+import type { ListKeysRequest, ListKeysResult, ListPosition } from "../../service/log/list-keys.ts";
+import type { KeyBounds } from "../../service/log/ordered-page.ts";
+import { LIST_ALL_KEYS, type WholeListResult } from "../../service/log/whole/list-keys.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import { encodedOf } from "../calls/envelope.ts";
 import { checkKnownFields, readRequest } from "../check-request.ts";
-import { readPageToken, toConsistency, toKeySelector, writePageToken } from "../fields.ts";
-import type { UnaryMethod } from "../method.ts";
+import { toConsistency, toKeySelector } from "../fields.ts";
+import type { Encoded, UnaryMethod } from "../method.ts";
 import { recordsAt } from "../record-count.ts";
+import { cursorOfList, readListToken, writeListToken } from "./list-token.ts";
 import { encodeConsumed, sizesFor } from "./responses.ts";
 
-/** LogService.ListKeys. `ListKeysResponse.records` has the same tag as `ConsumeResponse.records`. */
-export const LIST_KEYS_METHOD: UnaryMethod<ListKeysRequest, ListKeysResult> = {
+/** LogService.ListKeys. */
+export const LIST_KEYS_METHOD: UnaryMethod<ListKeysRequest, ListKeysResult | WholeListResult> = {
   kind: "unary",
-  operation: LIST_KEYS,
+  operation: LIST_ALL_KEYS,
   decode(body, call) {
     const message = readRequest(ListKeysRequestSchema, body);
     // Ignoring a filter would list more keys than the caller means, and it may go on to delete them.
     checkKnownFields(ListKeysRequestSchema, message);
     const { topic, pageSize, pageToken, deletable } = message;
     const selector = toKeySelector(message);
-    const list = { selector, isForDeletion: deletable };
+    const bounds = boundsOf(message);
+    const list = { selector, isForDeletion: deletable, bounds };
     const resumed = resumedAt(message);
     if (deletable && selector.key.length === 0)
       throw fieldError("key_prefix", "a key or a prefix is required when deletable is set");
-    const place = pageToken === "" ? undefined : readPlace(pageToken, list);
+    const place = pageToken === "" ? undefined : readListToken(pageToken, list);
+    const first = place?.partitions[0];
+    const onePartition = deletable || resumed !== undefined;
     return {
       ...list,
       topic,
-      // A list does not continue in a topic that was created again, or in another partition.
-      topicId: place?.topicId ?? Number(message.topicId),
+      // Only an ordinary list continues after a growth, which changes the topic's ID.
+      topicId: (onePartition ? place?.topicId : undefined) ?? Number(message.topicId),
+      onePartition,
       consistency: toConsistency(message.consistency),
       pageSize,
-      position: resumed ?? place,
+      place,
+      position: resumed ?? (first && { ...first, part: place?.part ?? 0 }),
+      bounds: bounds && { ...bounds, after: place?.after ?? bounds.after },
       omitsValues: message.omitValues,
       sizes: sizesFor(call),
     };
   },
-  encode(result, request) {
-    const { slice, readOffset, before, part, topicId, partition } = result;
-    const after = [topicId, readOffset, before, ...(part > 0 ? [part] : [])].join();
-    const rest = create(ListKeysResponseSchema, {
-      readOffset: BigInt(readOffset),
-      topicId: BigInt(topicId),
-      nextPageToken: before === 0 ? "" : writePageToken({ list: listOf(request), after }),
-      cleanOffset: BigInt(result.cleanOffset),
-      keepsHistory: request.isForDeletion ? result.keepsHistory : undefined,
-      beforeOffsets: request.isForDeletion ? [] : slice.befores.map(BigInt),
-      partition,
-    });
-    return encodedOf(
-      concat([...slice.runs.map(encodeConsumed), toBinary(ListKeysResponseSchema, rest)]),
-    );
-  },
+  encode: (result, request) =>
+    "slice" in result ? encodeOne(result, request) : encodeWhole(result, request),
   countRelayed: recordsAt(LIST_KEYS_RESPONSE_RECORDS_NUMBER),
 };
 
-type List = Pick<ListKeysRequest, "selector" | "isForDeletion">;
+function encodeOne(result: ListKeysResult, request: ListKeysRequest): Encoded {
+  const { slice, readOffset, before, part, after, topicId, partition } = result;
+  const cleanOffset = request.place?.partitions[0]?.cleanOffset ?? result.cleanOffset;
+  const partitions = [{ readOffset, cleanOffset, before, timeUs: 0 }];
+  const place = { topicId, partitions, part, after };
+  return encodePage(slice.runs.map(encodeConsumed), {
+    readOffset: BigInt(readOffset),
+    topicId: BigInt(topicId),
+    nextPageToken: before === 0 ? "" : writeListToken(request, place),
+    cleanOffset: BigInt(result.cleanOffset),
+    // Without the clean offset of the first page, a read would not notice that listed keys are trimmed.
+    cursor: cleanOffset === 0 ? "" : cursorOfList(place),
+    keepsHistory: request.isForDeletion ? result.keepsHistory : undefined,
+    beforeOffsets: request.isForDeletion ? [] : slice.befores.map(BigInt),
+    partition,
+  });
+}
 
-function listOf({ selector: { key, isPrefix }, isForDeletion }: List): string {
-  return `${isForDeletion ? "deletable " : ""}${isPrefix ? "keys" : "key"} ${crc32(key)}`;
+function encodeWhole(result: WholeListResult, request: ListKeysRequest): Encoded {
+  const { records, topicId, place, hasMore } = result;
+  return encodePage(records.map(encodeConsumed), {
+    topicId: BigInt(topicId),
+    nextPageToken: hasMore ? writeListToken(request, place) : "",
+    cursor: cursorOfList(place),
+  });
+}
+
+/** `ListKeysResponse.records` has the same tag as `ConsumeResponse.records`. */
+function encodePage(
+  records: readonly Uint8Array[],
+  rest: MessageInitShape<typeof ListKeysResponseSchema>,
+): Encoded {
+  const fields = toBinary(ListKeysResponseSchema, create(ListKeysResponseSchema, rest));
+  return encodedOf(concat([...records, fields]));
+}
+
+/** Undefined unless the list is in the order of the keys. @throws FIELD_INVALID */
+function boundsOf(message: Message): KeyBounds | undefined {
+  const { startAfter: after, endBefore: until } = message;
+  if (message.order !== KeyOrder.ASCENDING) {
+    if (after.length === 0 && until.length === 0) return undefined;
+    const field = after.length > 0 ? "start_after" : "end_before";
+    throw fieldError(field, "it requires the order KEY_ORDER_ASCENDING");
+  }
+  if (message.deletable || message.readOffset > 0n || message.beforeOffset > 0n)
+    throw fieldError(
+      "order",
+      "it cannot be ascending with deletable, read_offset or before_offset",
+    );
+  return { after, until };
 }
 
 /** @throws FIELD_INVALID */
@@ -83,13 +119,4 @@ function resumedAt(message: Message): ListPosition | undefined {
   if (before === 0 || before > readOffset)
     throw fieldError("before_offset", `it must be from 1 to the read_offset, ${readOffset}`);
   return { readOffset, before, part: 0 };
-}
-
-/** A caller can compute the checksum of a token, so its numbers are checked too. @throws FIELD_INVALID */
-function readPlace(token: string, list: List) {
-  const numbers = readPageToken(token, listOf(list)).split(",").map(Number);
-  const [topicId = 0, readOffset = 0, before = 0, part = 0] = numbers;
-  if (!numbers.every(Number.isSafeInteger) || topicId <= 0 || before <= 0 || before > readOffset)
-    throw fieldError("page_token", "it is not a valid page token");
-  return { topicId, readOffset, before, part };
 }

@@ -102,7 +102,10 @@ export async function readKeyPage(
  * What a list has in the place of a stream's own record: nothing for a state, and the last data for a closing mark.
  * @returns undefined if the earlier records of the key are not indexed yet
  */
-async function listedInstead(topic: Partition, hidden: RecordRun): Promise<RecordRun | undefined> {
+export async function listedInstead(
+  topic: Partition,
+  hidden: RecordRun,
+): Promise<RecordRun | undefined> {
   const key = keyOfFirst(hidden);
   if (namesStates(key.bytes)) return NO_RECORD;
   const limits = { recordsMax: 1, bytesMax: PAGE_BYTES_MAX };
@@ -111,13 +114,13 @@ async function listedInstead(topic: Partition, hidden: RecordRun): Promise<Recor
   return keyOfFirst(run).isDeletion ? NO_RECORD : singleRun(run, 0);
 }
 
-function keyOfFirst({ bytes, starts, ends }: RecordRun) {
+export function keyOfFirst({ bytes, starts, ends }: RecordRun) {
   const key = { start: 0, end: 0, isDeletion: false };
   findKey(bytes, elementAt(starts, 0), elementAt(ends, 0), key);
   return { bytes: bytes.subarray(key.start, key.end), isDeletion: key.isDeletion };
 }
 
-function withoutValues(run: RecordRun): RecordRun {
+export function withoutValues(run: RecordRun): RecordRun {
   const { bytes, starts, ends, count: length } = run;
   const bodies = Array.from({ length }, (_, at) => bytes.subarray(starts[at], ends[at]));
   return { ...run, ...spansOf(bodies.map(withoutValue)) };

@@ -12,6 +12,7 @@ import { traceDelivery } from "../tracing.ts";
 import { deletableParts } from "./deletable-keys.ts";
 import { type KeyPage, type ListPart, readKeyPage } from "./key-page.ts";
 import { cleanOffsetOfList } from "./live-list.ts";
+import { type KeyBounds, type OrderedPage, readOrderedPage } from "./ordered-page.ts";
 import { mayDelete, resolveStart } from "./selection.ts";
 import type { ResponseSizes } from "./slices.ts";
 
@@ -25,6 +26,25 @@ export interface ListPosition {
   readonly part: number;
 }
 
+/** Where a list is in one partition. */
+export interface PartitionPlace extends Omit<ListPosition, "part"> {
+  /** That of the first page; 0 if it is not known. */
+  readonly cleanOffset: number;
+  /** No record below `before` is newer than this; 0 if that is not known. A page need not ask a partition that has only older ones. */
+  readonly timeUs: number;
+}
+
+/** What a page token says. */
+export interface ListPlace {
+  /** The ID of the topic or partition when the list began. */
+  readonly topicId: number;
+  readonly partitions: readonly PartitionPlace[];
+  /** See {@link ListPosition}. */
+  readonly part?: number;
+  /** In the order of the keys: the earlier pages have covered the keys up to this one. */
+  readonly after?: Uint8Array | undefined;
+}
+
 export interface ListKeysRequest extends ConsistentRead {
   /** An empty prefix selects all keys. */
   readonly selector: Pick<KeySelector, "key" | "isPrefix">;
@@ -35,20 +55,26 @@ export interface ListKeysRequest extends ConsistentRead {
   readonly pageSize: number;
   /** Undefined for the first page. */
   readonly position: ListPosition | undefined;
+  /** The caller's page token. {@link position} is then that of its first partition. */
+  readonly place?: ListPlace | undefined;
+  /** Set for a list in the order of the keys. */
+  readonly bounds?: KeyBounds | undefined;
   readonly sizes: ResponseSizes;
 }
 
 export interface ListKeysResult extends ListPosition {
   readonly slice: KeyPage;
+  /** In the order of the keys: the next page begins after this key. `before` then only says whether there is one. */
+  readonly after?: Uint8Array | undefined;
   readonly topicId: number;
   /** Absent unless the topic is partitioned. */
   readonly partition?: number | undefined;
-  /** See `live-list.ts`. It is 0 after the first page, and while some servers cannot continue a list. */
+  /** See `live-list.ts`. It is 0 after the first page. */
   readonly cleanOffset: number;
   readonly keepsHistory: boolean;
 }
 
-/** Lists the latest record of each key under a prefix, newest first and without deleted keys (ADR 105). */
+/** Lists the latest record of each key under a prefix in one partition, without deleted keys (ADR 105). */
 export const LIST_KEYS: Operation<ListKeysRequest, ListKeysResult> = {
   ...withUse(FROM_REPLICA, ({ selector: { key, isPrefix } }: ListKeysRequest) =>
     isPrefix ? useOfPrefix(key) : useOfKeys([key]),
@@ -61,9 +87,12 @@ export const LIST_KEYS: Operation<ListKeysRequest, ListKeysResult> = {
   },
 
   async serve(node, request, context, need) {
-    const topic = node.topicOf(request);
+    const { selector, position, place, bounds, omitsValues, isForDeletion } = request;
+    // A list does not continue in a topic that was created again, or in another partition.
+    const topic = node.topicOf(place ? { ...request, topicId: place.topicId } : request);
+    if (place !== undefined && place.partitions.length > 1)
+      throw fieldError("page_token", "it belongs to a list of all partitions of the topic");
     const partition = topic.partition?.index;
-    const { selector, position, omitsValues, isForDeletion } = request;
     if (position !== undefined && request.consistency !== "replica" && mayDelete(topic))
       await topic.confirm({ caller: context });
     const start = position && ({ at: "offset", offset: position.readOffset } as const);
@@ -88,20 +117,27 @@ export const LIST_KEYS: Operation<ListKeysRequest, ListKeysResult> = {
       keysMax: toCount(request.pageSize, { fallback: PAGE_SIZE_DEFAULT, max: PAGE_SIZE_MAX }),
       measure: request.sizes.measure,
     };
-    const slice = await context.reserving(() => readKeyPage(topic, context, page));
+    const slice = await context.reserving<KeyPage & Partial<OrderedPage>>(() =>
+      bounds
+        ? readOrderedPage(topic, context, { ...page, ...bounds })
+        : readKeyPage(topic, context, page),
+    );
     checkNotCompacted(topic, readOffset);
     topic.usage.read(slice.recordCount, slice.byteLength);
     traceDelivery(context, slice);
     const isLive = position === undefined && !isForDeletion;
+    // A list of several partitions sets `until` to the end of its page, and goes on to the keys above it.
+    const isComplete = slice.resumeOffset === 0 && !bounds?.until.length;
     const isPartDone = slice.resumeOffset === 0 && part + 1 < parts.length;
     return {
       slice,
+      after: slice.after,
       readOffset,
       before: isPartDone ? readOffset : slice.resumeOffset,
       part: part + Number(isPartDone),
       topicId: topic.info.id,
       partition,
-      cleanOffset: isLive ? cleanOffsetOfList(slice, firstOffset) : 0,
+      cleanOffset: isLive ? cleanOffsetOfList(isComplete ? slice : undefined, firstOffset) : 0,
       keepsHistory: topic.info.effectiveSettings.eraseDeletedKeys === ERASE_OFF,
     };
   },

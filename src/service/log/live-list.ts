@@ -27,9 +27,9 @@ export function isOfList(cleanOffset: number): boolean {
   return cleanOffset >= LIST_BASE;
 }
 
-/** @param page the first page of a list @param firstOffset of the topic, before that page was read */
-export function cleanOffsetOfList(page: RecordSlice, firstOffset: number): number {
-  if (page.resumeOffset > 0) return encode(firstOffset, false);
+/** @param page the first page of a list, if it is the only one @param firstOffset of the topic, before the first page was read */
+export function cleanOffsetOfList(page: RecordSlice | undefined, firstOffset: number): number {
+  if (page === undefined) return encode(firstOffset, false);
   const offsets = page.runs.map(({ run }) => elementAt(run.offsets, 0));
   return encode(Math.min(page.highWatermark, ...offsets), true);
 }

@@ -5,6 +5,7 @@ import type { TopicBounds } from "../topics.ts";
 import type { AppendRequest } from "./append.ts";
 import type { DeletedCounts, DeleteKeysRequest } from "./deletion-tally.ts";
 import type { LatestRequest, LatestResult } from "./latest.ts";
+import type { ListKeysRequest, ListKeysResult } from "./list-keys.ts";
 import type { ReadRequest, ReadResult } from "./read.ts";
 import type { TailRequest, TailResult } from "./tail.ts";
 
@@ -16,6 +17,7 @@ export interface RemoteLog {
   append(attempt: Attempt, request: AppendRequest): Promise<Acknowledgement>;
   read(attempt: Attempt, request: ReadRequest): Promise<ReadResult>;
   readLatest(attempt: Attempt, request: LatestRequest): Promise<LatestResult>;
+  listKeys(attempt: Attempt, request: ListKeysRequest): Promise<ListKeysResult>;
   tail(attempt: Attempt, request: TailRequest): Promise<TailResult>;
   deleteKeys(attempt: Attempt, request: DeleteKeysRequest): Promise<DeletedCounts>;
   getBounds(attempt: Attempt, request: ConsistentRead): Promise<TopicBounds>;

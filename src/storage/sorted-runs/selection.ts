@@ -86,6 +86,8 @@ export interface SortedKeys {
    * @throws DamagedRunError
    */
   findLast(keys: readonly KeyRange[], from: number, before: number): number[] | Promise<number[]>;
+  /** The first `max` keys of the range that are above the single key `after`, in order. @throws DamagedRunError */
+  keysAfter(range: KeyRange, after: KeyRange, max: number): KeyRange[] | Promise<KeyRange[]>;
   /**
    * Visits the keys in the range whose highest visible value is wanted and not marked, some at a time. It does not add to the
    * selection. Its cost does not grow with the other values of those keys.

@@ -159,6 +159,19 @@ export class SortedBuffer implements SortedKeys {
     return count;
   }
 
+  keysAfter(range: KeyRange, after: KeyRange, max: number): KeyRange[] {
+    this.#sort();
+    const [bytes, starts] = [this.#keys, this.#starts];
+    const order = this.#order.subarray(...this.#placesOf(range));
+    const isPassed = (at: number) =>
+      after.locate(bytes, starts[order[at]!]!, starts[order[at]! + 1]!) <= 0;
+    const keys: KeyRange[] = [];
+    let at = firstNotBefore(0, order.length, isPassed);
+    for (; at < order.length && keys.length < max; at = this.#endOfKey(order, at))
+      keys.push(new KeyRange(bytes.slice(starts[order[at]!], starts[order[at]! + 1])));
+    return keys;
+  }
+
   async forEachLast(
     range: KeyRange,
     selection: Selection,

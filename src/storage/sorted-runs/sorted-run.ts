@@ -265,6 +265,27 @@ export class SortedRun implements SortedKeys {
     return sections;
   }
 
+  async keysAfter(range: KeyRange, after: KeyRange, max: number): Promise<KeyRange[]> {
+    const keys: KeyRange[] = [];
+    const visit = (leaf: Uint8Array) => {
+      cursor.open(leaf, this.footer.base);
+      for (let isIn = cursor.seek(range); isIn && keys.length < max; isIn = cursor.nextIn(range))
+        if ((keys.at(-1) ?? after).locate(cursor.key, 0, cursor.keyBytes) > 0)
+          keys.push(new KeyRange(cursor.key.slice(0, cursor.keyBytes)));
+    };
+    for (const section of rowsAfter(this.#directory, range, after)) {
+      const fences = this.#fences.get(section) ?? (await this.#cacheFences(section));
+      for (const row of rowsAfter(fences, range, after)) {
+        const number = section * SECTION_LEAVES + row;
+        const leaf = this.#leaves.use(number);
+        if (leaf === undefined) await this.#readLeaf(number, fences, 1, visit);
+        else visit(leaf);
+        if (keys.length === max) return keys;
+      }
+    }
+    return keys;
+  }
+
   forEachLast(
     range: KeyRange,
     selection: Selection,
@@ -443,6 +464,13 @@ export class SortedRun implements SortedKeys {
     if (crc === checksumOf(piece, position, this.footer.stamp)) return piece;
     throw new DamagedRunError(`the piece at byte ${position} has a checksum mismatch`);
   }
+}
+
+/** The rows that may have keys of the range above `after`. A key that fills many rows is found in its last one. */
+function* rowsAfter(table: Table, range: KeyRange, after: KeyRange): Generator<number> {
+  const end = table.endOf(range);
+  for (let row = Math.max(table.firstOf(range), table.endOf(after) - 1); row < end; row += 1)
+    if (!table.isContinued(row)) yield row;
 }
 
 async function fill(bytes: RunBytes, target: Uint8Array, at: number) {

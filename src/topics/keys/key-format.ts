@@ -135,6 +135,16 @@ export function recordsOfPrefix(prefix: Uint8Array): KeyRange {
   return rangeOf(RECORDS, prefix.subarray(0, INDEXED_KEY_BYTES_MAX), true);
 }
 
+/** The first bytes of a key that is listed in {@link recordsOfPrefix}. They are the whole key unless it is long. */
+export function stemOf({ bytes, start, end }: KeyRange): Uint8Array {
+  return bytes.subarray(start + 1, Math.min(end, start + 1 + INDEXED_KEY_BYTES_MAX));
+}
+
+/** {@link tombstonesOfKey} for a key that is listed in {@link recordsOfPrefix}. */
+export function tombstonesOfListed({ bytes, start, end }: KeyRange): KeyRange {
+  return rangeOf(EVERY_TOMBSTONE.ofKey, bytes.subarray(start + 1, end));
+}
+
 export function tombstonesOfKey(key: Uint8Array, listing = EVERY_TOMBSTONE): KeyRange {
   return rangeOf(listing.ofKey, shortened(key));
 }

@@ -347,6 +347,22 @@ export class KeyIndex implements Parts {
     return await this.#search.findLast(keys, offsets, wait, common);
   }
 
+  /**
+   * The first `max` keys of a range that are above `after`, in order. It includes every key that is listed within `offsets`,
+   * and may include others.
+   * @throws DRAINING
+   */
+  async keysAfter(
+    range: KeyRange,
+    after: KeyRange,
+    max: number,
+    offsets: OffsetRange,
+    wait: WaitForIndex,
+  ): Promise<KeyRange[] | typeof UNKNOWN> {
+    if (!this.#files.isLoaded) await this.#files.load();
+    return await this.#search.keysAfter(range, after, max, offsets, wait);
+  }
+
   /** See `StoredKeyFile.coverageOf`, of the file that covers `offset`. */
   coverageAt(offset: number, range: KeyRange): Coverage | undefined {
     return this.#files.at(offset)?.coverageOf(range);

@@ -232,9 +232,7 @@ export class KeySearch {
     for (let end = before; missing.length > 0 && end > Math.max(from, state.startOffset);) {
       const part = parts.partAt(end - 1);
       if (part === undefined) {
-        const indexing = parts.index(end - 1);
-        indexing.catch(() => {}); // a search that waits for it gets the error
-        if (await wait(indexing)) continue;
+        if (await this.#index(end - 1, wait)) continue;
         return UNKNOWN;
       }
       const [low, high] = [Math.max(from, part.first, state.startOffset), end];
@@ -259,9 +257,55 @@ export class KeySearch {
     return found;
   }
 
+  /** See `KeyIndex.keysAfter`. */
+  async keysAfter(
+    range: KeyRange,
+    after: KeyRange,
+    max: number,
+    { from, before }: OffsetRange,
+    wait: WaitForIndex,
+  ): Promise<KeyRange[] | typeof UNKNOWN> {
+    const parts = this.#parts;
+    let keys: KeyRange[] = [];
+    for (let end = before; end > Math.max(from, this.#state.startOffset);) {
+      const part = parts.partAt(end - 1);
+      if (part === undefined) {
+        if (await this.#index(end - 1, wait)) continue;
+        return UNKNOWN;
+      }
+      const search = async (sorted: SortedKeys) => {
+        keys = firstOfBoth(keys, await sorted.keysAfter(range, after, max), max);
+      };
+      if (await parts.use(part, false, search)) end = part.first;
+    }
+    return keys;
+  }
+
+  /** Makes the part that is missing at `offset`. @returns false if `wait` has given up */
+  #index(offset: number, wait: WaitForIndex): Promise<boolean> {
+    const indexing = this.#parts.index(offset);
+    indexing.catch(() => {}); // a search that waits for it gets the error
+    return wait(indexing);
+  }
+
   #isCommitted(offset: number): boolean {
     const { aborted, openCount } = this.#state.transactions;
     if (openCount === 0 && aborted.rangeCount === 0) return true;
     return this.#state.transactions.countCommitted(offset, offset + 1) === 1;
   }
+}
+
+/** Merges two sorted lists of single keys, without repetitions. */
+function firstOfBoth(left: KeyRange[], right: KeyRange[], max: number): KeyRange[] {
+  const keys: KeyRange[] = [];
+  for (let [leftAt, rightAt] = [0, 0]; keys.length < max;) {
+    const [one, other] = [left[leftAt], right[rightAt]];
+    if (one === undefined || other === undefined)
+      return [...keys, ...left.slice(leftAt), ...right.slice(rightAt)].slice(0, max);
+    const place = one.locate(other.bytes, other.start, other.end);
+    keys.push(place < 0 ? other : one);
+    if (place >= 0) leftAt += 1;
+    if (place <= 0) rightAt += 1;
+  }
+  return keys;
 }

@@ -28,9 +28,14 @@ export class HeldRecords {
   hold(source: RecordRun, at: number, partition: number): HeldRecord {
     const run = packed(singleRun(source, at));
     const measure = this.#sizes.measure(run, Number.POSITIVE_INFINITY);
-    const refusal = this.#context.retain(RECORD_OBJECTS_BYTES + run.bytes.length);
-    if (refusal !== undefined) throw refusal;
+    this.count(RECORD_OBJECTS_BYTES + run.bytes.length);
     return { run, measure, partition, timeUs: elementAt(run.appendTimesUs, 0) };
+  }
+
+  /** Counts other memory until the request is over. @throws RATE_LIMITED */
+  count(byteCount: number): void {
+    const refusal = this.#context.retain(byteCount);
+    if (refusal !== undefined) throw refusal;
   }
 
   drop(record: HeldRecord | undefined): void {

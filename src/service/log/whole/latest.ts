@@ -10,7 +10,7 @@ import type { Operation } from "../../operation.ts";
 import { partitionOfKeys } from "../../routing/partition-choice.ts";
 import type { WholeTopic } from "../../routing/whole-topic.ts";
 import { checkNoEmptyKey, type LatestRequest, type LatestResult, READ_LATEST } from "../latest.ts";
-import { emptySlice } from "../slices.ts";
+import { emptySlice, PARTITION_FIELD_BYTES } from "../slices.ts";
 import { type HeldRecord, HeldRecords } from "./held-records.ts";
 
 /** Each response that another server is sending has at least one record, whatever its size. */
@@ -76,10 +76,9 @@ class WholeLookUp {
   }
 
   async run(): Promise<WholeLatestResult> {
-    const { context, topic } = this.#whole;
+    const { topic } = this.#whole;
     const parts = this.#parts();
-    const refusal = context.retain(2 * OBJECT_BYTES * parts.length);
-    if (refusal !== undefined) throw refusal;
+    this.#held.count(2 * OBJECT_BYTES * parts.length);
     const share = Math.max(FIRST_BYTES_MIN, Math.floor(this.#bytesMax / parts.length));
     const firstBytes = Math.min(this.#bytesMax, share);
     const isDone = await forEachOf(parts, PARTS_AT_ONCE, (part) => this.#read(part, firstBytes));
@@ -143,7 +142,7 @@ class WholeLookUp {
   #shorten(countMax: number): void {
     let byteLength = 0;
     const end = this.#records.findIndex((record, at) => {
-      byteLength += record?.measure.byteLength ?? 0;
+      byteLength += record ? record.measure.byteLength + PARTITION_FIELD_BYTES : 0;
       return at >= countMax || (at > 0 && byteLength > this.#bytesMax);
     });
     if (end >= 0) for (const record of this.#records.splice(end)) this.#held.drop(record);

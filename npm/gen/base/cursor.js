@@ -1,0 +1,60 @@
+// Generated from src/base/cursor.ts by "npm run generate -- code". Do not edit.
+/**
+ * A cursor is a position in all partitions of a topic. Its text is safe in URLs, shells and file names:
+ *
+ *     c POSITION - POSITION - ... - [TIME _] TOPIC_ID        POSITION = [OFFSET [_ CLEAN_OFFSET]]
+ *
+ * Numbers are in base 36. There is one position for each partition, in order. An empty one belongs to a partition that
+ * has not been read yet, which starts at TIME, or at its first record. A leading zero in TIME, which older libraries
+ * ignore, includes the transactions that were open then. The ID comes last, so that a text that was cut short is refused.
+ * A read of a single partition gives a cursor with one position and the ID of that partition.
+ */
+import { PARTITION_COUNT_MAX } from "./partitions.js";
+const RADIX = 36;
+const PAIR = /^([0-9a-z]{1,11})(?:_([0-9a-z]{1,11}))?$/;
+export function formatCursor({ topicId, positions, timeUs, includesOpen }) {
+    const parts = Array.from(positions, (position) => {
+        if (position === undefined)
+            return "";
+        const { offset, cleanOffset } = position;
+        return cleanOffset === 0 ? digits(offset) : `${digits(offset)}_${digits(cleanOffset)}`;
+    });
+    const time = timeUs > 0 && parts.includes("") ? `${includesOpen ? "0" : ""}${digits(timeUs)}_` : "";
+    return `c${parts.join("-")}-${time}${digits(topicId)}`;
+}
+/** Returns undefined if `text` is not a cursor. */
+export function parseCursor(text) {
+    if (!text.startsWith("c"))
+        return undefined;
+    const parts = text.slice(1).split("-", PARTITION_COUNT_MAX + 2);
+    const lastPart = parts.pop() ?? "";
+    const last = numbersIn(lastPart);
+    if (last === undefined || parts.length === 0 || parts.length > PARTITION_COUNT_MAX) {
+        return undefined;
+    }
+    const positions = [];
+    for (const part of parts) {
+        const numbers = numbersIn(part);
+        if (numbers === undefined && part !== "")
+            return undefined;
+        positions.push(numbers && { offset: numbers[0], cleanOffset: numbers[1] ?? 0 });
+    }
+    const [timeUs, topicId] = last[1] === undefined ? [0, last[0]] : [last[0], last[1]];
+    // A request with the ID 0 would accept any topic.
+    if (topicId === 0)
+        return undefined;
+    const includesOpen = timeUs > 0 && lastPart.startsWith("0");
+    return { topicId, positions, timeUs, ...(includesOpen && { includesOpen }) };
+}
+function digits(value) {
+    return value.toString(RADIX);
+}
+function numbersIn(part) {
+    const [, first, second] = PAIR.exec(part) ?? [];
+    if (first === undefined)
+        return undefined;
+    const [one, other] = [Number.parseInt(first, RADIX), Number.parseInt(second ?? "0", RADIX)];
+    if (!Number.isSafeInteger(one) || !Number.isSafeInteger(other))
+        return undefined;
+    return [one, second === undefined ? undefined : other];
+}
