@@ -101,7 +101,7 @@ export class Scene {
     const groups = cluster.admin(GroupService);
     const settings = { order: GroupOrder.NONE, lease: { seconds: 3_600n } };
     await groups.createGroup({ topic, group: GROUP, settings });
-    const member = { topic: scene.logOf(topic), group: GROUP, member: "first" };
+    const member = { topic, group: GROUP, member: "first" };
     const { deliveryId } = await groups.receive({ ...member, sequence: 1n, maxRecords: 2 });
     const settlements = [{ deliveryId, offsets: [0n], outcome: Outcome.SET_ASIDE }];
     await groups.settle({ ...member, sequence: 2n, settlements });

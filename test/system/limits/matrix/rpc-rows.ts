@@ -457,6 +457,23 @@ const GROUP_ROWS = [
     }),
     { variant: "that waits", count: 18, waits: true },
   ),
+  rpc(
+    groups.receive,
+    async (scene) => ({ ...(await wide(scene)), member: "m", sequence: 1n, wait: WAIT }),
+    { variant: "that waits for all partitions", count: 42, waits: true },
+  ),
+  rpc(
+    groups.receive,
+    async (scene) => {
+      const topic = await scene.topic("large-jobs", 2);
+      const records = times(8, () => ({ key: Buffer.from("k"), value: new Uint8Array(30_000) }));
+      await scene.admin(LogService).produce({ topic, records });
+      const request = { ...(await groupOf(scene, topic)), member: "m", sequence: 1n };
+      await scene.admin(GroupService).receive(request);
+      return request;
+    },
+    { variant: "from a partitioned topic", count: 12 },
+  ),
   rpc(groups.settle, async (scene) => ({
     ...(await groupOf(scene, await scene.empty())),
     member: "m",
