@@ -56,7 +56,7 @@ const ReasonTopicReserved Reason = "TOPIC_RESERVED"
 // ReasonErasureOff: An erasure was requested, but the topic keeps the histories of deleted keys.
 const ReasonErasureOff Reason = "ERASURE_OFF"
 
-// ReasonDeletionPending: `DeleteKeys` has not finished within the time of the call. The keys that it has deleted stay deleted.
+// ReasonDeletionPending: `DeleteKeys` has not finished within the time of the call, or the topic has grown. The keys that it has deleted stay deleted.
 const ReasonDeletionPending Reason = "DELETION_PENDING"
 
 // ReasonErasurePending: The erasure of deleted keys has not finished within the time of the call. It waits for the key index, an open transaction, the archive, or the job or the servers that the error names.
@@ -104,7 +104,7 @@ const ReasonJobNotDelayed Reason = "JOB_NOT_DELAYED"
 // ReasonJobShared: A delayed job can only be canceled or rescheduled for all consumer groups, and the topic has several. Nothing was changed.
 const ReasonJobShared Reason = "JOB_SHARED"
 
-// ReasonJobChangesFull: A partition has 100,000 canceled or rescheduled jobs that their consumer groups have not reached, the topic has used its share of the memory for them, or the group cannot postpone more jobs. Nothing was changed.
+// ReasonJobChangesFull: A partition has 100,000 canceled or rescheduled jobs that their consumer groups have not reached, the topic has used its share of the memory for them, or the group cannot postpone more jobs. The job was not changed.
 const ReasonJobChangesFull Reason = "JOB_CHANGES_FULL"
 
 // ReasonScheduleLimit: The partition has 1,000 schedules, or the topic has used its share of the server's memory for schedules. The libraries run such a schedule without storing it.

@@ -140,7 +140,7 @@ const TABLE = {
   DELETION_PENDING: {
     code: "unavailable",
     retry: "after-backoff",
-    when: "`DeleteKeys` has not finished within the time of the call. The keys that it has deleted stay deleted.",
+    when: "`DeleteKeys` has not finished within the time of the call, or the topic has grown. The keys that it has deleted stay deleted.",
     fix: "Repeat the call with `resume_token` set to the metadata's `resumeToken`.",
     metadata: ["topic", "resumeToken", "keyCount", "jobCount"],
   },
@@ -238,7 +238,7 @@ const TABLE = {
   },
   JOB_CHANGES_FULL: {
     code: "resource_exhausted",
-    when: "A partition has 100,000 canceled or rescheduled jobs that their consumer groups have not reached, the topic has used its share of the memory for them, or the group cannot postpone more jobs. Nothing was changed.",
+    when: "A partition has 100,000 canceled or rescheduled jobs that their consumer groups have not reached, the topic has used its share of the memory for them, or the group cannot postpone more jobs. The job was not changed.",
     fix: "Let the workers catch up, skip a backlog with `proglog group move`, or raise `--memory-limit` if `limit` names it. To postpone more jobs, cancel them and append them with a delay.",
     metadata: ["topic", "group", "limit", "limitMax"],
   },

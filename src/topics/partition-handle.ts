@@ -264,6 +264,11 @@ export class PartitionHandle implements Partition {
     return this.#replica.compaction;
   }
 
+  get hasTrimmedIds(): boolean {
+    const { ids, startOffset } = this.#replica.state;
+    return ids.oldestOffset < startOffset;
+  }
+
   get deduplication(): DeduplicationStatus | undefined {
     return this.#replica.state.deduplicationAt(this.#clock.wallUs());
   }

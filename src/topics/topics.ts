@@ -406,6 +406,8 @@ export interface Partition extends PartitionView {
   lastTombstoneOf(key: Uint8Array, range: OffsetRange): Promise<number | undefined>;
   /** Undefined if the topic has no record IDs and has evicted none. */
   readonly deduplication: DeduplicationStatus | undefined;
+  /** Whether the topic remembers the ID of a record that retention or a trim has removed. */
+  readonly hasTrimmedIds?: boolean;
   readonly groups: PartitionGroups;
   readonly delays: PartitionDelays;
   readonly jobs: PartitionJobs;

@@ -6,6 +6,7 @@ import { ERASE_OFF } from "../../base/setting-definitions.ts";
 import { erasureOff } from "../../topics/definitions/errors.ts";
 import { checkKeyBelongs } from "../../topics/records/partitioning.ts";
 import { encodeRecords } from "../../topics/records/record.ts";
+import { namesStates } from "../../topics/records/stream-records.ts";
 import type { Partition } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
@@ -98,27 +99,47 @@ export class PartitionDeletion {
       const listedCount = place.listedCount + page.keys.length;
       if (page.next !== undefined)
         return { ...place, stage: page.next.part, offset: page.next.before, listedCount };
+      if (listedCount === 0) await this.#endTrimmedIds();
       const { logEndOffset } = topic.status();
       return { ...place, stage: JOBS, endOffset: logEndOffset, offset: 0, listedCount: 0 };
     });
   }
 
+  /** A tombstone ends the record IDs of its key. Those are hashes, so it is not known whether a key without records has any. */
+  async #endTrimmedIds(): Promise<void> {
+    const topic = this.#topic;
+    const { selector, validateOnly } = this.#request;
+    if (selector.isPrefix || validateOnly || this.#tally.keepsHistory || !topic.hasTrimmedIds)
+      return;
+    if (namesStates(selector.key)) return;
+    const { firstOffset: from, logEndOffset: before } = topic.status();
+    if ((await topic.lastTombstoneOf(selector.key, { from, before })) !== undefined) return;
+    await this.#append([selector.key]);
+    this.#tally.hasUncounted = true;
+  }
+
   /** Halves a batch for as long as it is too large. */
   async #appendTombstones(keys: readonly Uint8Array[]): Promise<void> {
     if (keys.length === 0) return;
-    const context = this.#context;
-    const records = encodeRecords(keys.map((key) => ({ key, isTombstone: true })));
-    const batch = { topic: this.#request.topic, records };
     try {
-      checkAppend(batch, context.server.limits);
-      await this.#topic.produce(batch, { caller: context, span: context.span, sender: context });
+      await this.#append(keys);
       this.#tally.add(keys.length, 0);
     } catch (thrown) {
-      if (!hasReason(thrown, "BATCH_TOO_LARGE") || keys.length === 1) this.#writeFailed(thrown);
+      if (!hasReason(thrown, "BATCH_TOO_LARGE") || keys.length === 1) throw thrown;
       const half = Math.ceil(keys.length / 2);
       await this.#appendTombstones(keys.slice(0, half));
       await this.#appendTombstones(keys.slice(half));
     }
+  }
+
+  async #append(keys: readonly Uint8Array[]): Promise<void> {
+    const context = this.#context;
+    const records = encodeRecords(keys.map((key) => ({ key, isTombstone: true })));
+    const batch = { topic: this.#request.topic, records };
+    checkAppend(batch, context.server.limits);
+    await this.#topic
+      .produce(batch, { caller: context, span: context.span, sender: context })
+      .catch((thrown: unknown) => this.#writeFailed(thrown));
   }
 
   async #cancelJobs(): Promise<Place> {

@@ -61,16 +61,6 @@ async function createQueue(world: PartitionedClients, settings: Settings, holdsR
       (await log.consume({ ...TOPIC, key: Buffer.from(key) })).records.map(({ record }) =>
         text(record?.value),
       ),
-    async listDeletable(key: string) {
-      const keys: string[] = [];
-      const request = { ...TOPIC, key: Buffer.from(key), deletable: true, pageToken: "" };
-      do {
-        const page = await log.listKeys(request);
-        keys.push(...page.records.map(({ record }) => text(record?.key)));
-        request.pageToken = page.nextPageToken;
-      } while (request.pageToken !== "");
-      return keys;
-    },
     /** The number of servers that have the value in a file. */
     serversWith: (value: string) =>
       world.cluster.machines.filter(({ disk }) =>
@@ -116,7 +106,8 @@ for (const isKept of [false, true]) {
       await queue.work();
       const firstOffset = async () => (await world.rpc.topics.getTopic(TOPIC)).status?.firstOffset;
       await world.until(async () => !isKept || (await firstOffset()) !== 0n);
-      assert.deepEqual(await queue.listDeletable("ann"), ["ann"]);
+      const ofAnn = { ...TOPIC, key: Buffer.from("ann"), validateOnly: true };
+      assert.equal((await world.rpc.log.deleteKeys(ofAnn)).keyCount, 1n);
       await queue.append(["ann", "bob=of-bob", "bob"]);
       await queue.work();
       await world.until(() => queue.serversWith("of-bob") === 0);

@@ -1,16 +1,17 @@
-/* Lists of keys, reads by prefix, and reads of a topic that erases deleted keys. */
+/* Lists and deletions of keys, reads by prefix, and reads of a topic that erases deleted keys. */
 import { encodeText } from "../../../../src/base/bytes.ts";
 import { KIB } from "../../../../src/base/units.ts";
 import { FollowService } from "../../../../src/gen/proglog/v1/follow_service_pb.ts";
+import { GroupService } from "../../../../src/gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../../../../src/gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { SUBSCRIPTIONS_MAX } from "../../../../src/service/limits.ts";
-import { list } from "./kafka-rows.ts";
+import { list, WIDE, wide } from "./kafka-rows.ts";
 import type { Row } from "./row.ts";
 import { rpc } from "./rpc-row.ts";
 import type { Scene } from "./scene.ts";
 
-const { consume, consumeStream, listKeys } = LogService.method;
+const { consume, consumeStream, deleteKeys, listKeys } = LogService.method;
 
 const PREFIX = "user/";
 const KEY_BYTES_MAX = KIB;
@@ -70,6 +71,13 @@ const longKeys = indexed("long-keys", ({ scale }) =>
   })),
 );
 
+const doomed = indexed("doomed-keys", ({ scale }) =>
+  list(scale.storedBytes / KEY_BYTES_MAX, (at) => ({
+    key: `${at}`.padEnd(KEY_BYTES_MAX - PREFIX.length, "x"),
+    valueBytes: 1,
+  })),
+);
+
 /** A page lists none of these keys, but has to remember them all. */
 const deletedKeys = indexed("deleted-keys", ({ scale }) =>
   list(scale.storedBytes / KEY_BYTES_MAX, (at) => ({
@@ -100,8 +108,23 @@ function firstPage(topicOf: TopicOf) {
   });
 }
 
-function deletable(topicOf: TopicOf) {
-  return async (scene: Scene) => ({ ...(await firstPage(topicOf)(scene)), deletable: true });
+function counted(topicOf: TopicOf) {
+  return async (scene: Scene) => ({
+    topic: await topicOf(scene),
+    keyPrefix: encodeText(PREFIX),
+    validateOnly: true,
+  });
+}
+
+/** A consumer group has yet to receive all records of the topic. */
+function withBacklog(topicOf: TopicOf): TopicOf {
+  return async (scene) => {
+    const topic = await topicOf(scene);
+    await scene.once(`backlog of ${topic}`, () =>
+      scene.admin(GroupService).createGroup({ topic, group: "backlog" }),
+    );
+    return topic;
+  };
 }
 
 /** Only a later page looks its keys up in the key index. */
@@ -140,7 +163,19 @@ export const PREFIX_ROWS: readonly Row[] = [
   rpc(listKeys, secondPage(longKeys), { variant: "of long keys", count: 7 }),
   rpc(listKeys, resumed(largeValues), { variant: "from an offset", count: 14 }),
   rpc(listKeys, firstPage(deletedKeys), { variant: "of deleted keys", count: 14 }),
-  rpc(listKeys, deletable(largeValues), { variant: "of deletable keys", count: 14 }),
+  rpc(deleteKeys, counted(withBacklog(largeValues)), { variant: "that counts", count: 14 }),
+  rpc(deleteKeys, counted(withBacklog(tinyRecords)), { variant: "of tiny records", count: 7 }),
+  rpc(deleteKeys, async (scene) => ({ ...(await counted(doomed)(scene)), validateOnly: false }), {
+    count: 7,
+  }),
+  rpc(
+    deleteKeys,
+    async (scene) => {
+      await wide(scene);
+      return { topic: WIDE, keyPrefix: encodeText(LONGEST_PREFIX) };
+    },
+    { variant: "in all partitions", count: 7 },
+  ),
   rpc(
     listKeys,
     async (scene) => ({

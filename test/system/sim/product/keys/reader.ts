@@ -221,7 +221,7 @@ export class KeyReader {
     if (tails) await this.#tail(topic, prefix, readOffset);
     if (cleanOffset > 0n)
       await this.#checkTrimNoticed(topic, prefix, listed, readOffset, cleanOffset);
-    if (request.omitValues && prefix !== "") await this.#checkDeletable(topic, prefix, listed);
+    if (request.omitValues && prefix !== "") await this.#checkDeletionCount(topic, prefix, listed);
     return undefined;
   }
 
@@ -251,31 +251,28 @@ export class KeyReader {
       world.report(`A list of "${prefix}" in ${topic} is continued without ${describe(gone)}`);
   }
 
-  /** The deletable keys include all listed ones. */
-  async #checkDeletable(
+  /** A deletion of the prefix would cover all listed keys. */
+  async #checkDeletionCount(
     topic: TopicHistory,
     prefix: string,
     listed: readonly Entry[],
   ): Promise<void> {
     const world = this.#world;
-    const request = { ...addressOf(topic), keyPrefix: Buffer.from(prefix), deletable: true };
-    const keys = new Set<string>();
-    const listAll = async () => {
-      let pageToken = "";
-      do {
-        const response = await this.#log.listKeys({ ...request, pageToken });
-        for (const { record } of response.records) keys.add(`${Buffer.from(record?.key ?? [])}`);
-        pageToken = response.nextPageToken;
-      } while (pageToken !== "");
+    const request = { ...addressOf(topic), keyPrefix: Buffer.from(prefix), validateOnly: true };
+    let keyCount = 0n;
+    const count = async () => {
+      ({ keyCount } = await this.#log.deleteKeys(request));
     };
-    const result = await world.whileStable([topic], () => world.attempt(listAll));
+    const result = await world.whileStable([topic], () => world.attempt(count));
     if (result === undefined || result.failure) return;
-    const isKept = (one: Entry) => one.offset >= topic.now.firstOffset && isUnchanged(topic, one);
-    const missing = listed.find((one) => !keys.has(one.key) && isKept(one) && !isStreamRecord(one));
-    const foreign = [...keys].find((key) => !key.startsWith(prefix));
-    const what = `The deletable keys of "${prefix}" in ${topic}`;
-    if (missing !== undefined) world.report(`${what} lack ${describe(missing)}`);
-    if (foreign !== undefined) world.report(`${what} include "${foreign}"`);
+    const kept = listed.filter(
+      (one) =>
+        one.offset >= topic.now.firstOffset && isUnchanged(topic, one) && !isStreamRecord(one),
+    );
+    if (keyCount < kept.length)
+      world.report(
+        `A deletion of "${prefix}" in ${topic} counts ${keyCount} of ${kept.length} keys`,
+      );
   }
 
   async #tail(topic: TopicHistory, prefix: string, from: number): Promise<void> {
