@@ -22,11 +22,12 @@ import type { AppendPipeline, AppendStreamRequest } from "../../service/log/appe
 import { APPEND_STREAM, allowBatch, numbered } from "../../service/log/append-stream.ts";
 import { idOfIdempotencyKey } from "../../service/log/idempotency-key.ts";
 import type { ReadRequest, ReadResult } from "../../service/log/read.ts";
-import { READ, READ_VALUE } from "../../service/log/read.ts";
+import { READ_VALUE } from "../../service/log/read.ts";
 import type { Selection } from "../../service/log/selection.ts";
 import type { RecordSlice, ResponseSizes } from "../../service/log/slices.ts";
 import type { SliceSource, TailRequest, TailResult } from "../../service/log/tail.ts";
 import { TAIL } from "../../service/log/tail.ts";
+import { READ_TOPIC } from "../../service/log/whole/read.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import { encodeRecords } from "../../topics/records/record.ts";
@@ -207,7 +208,7 @@ function toSelection(
 
 const CONSUME: UnaryMethod<Filtered<ReadRequest>, ReadResult> = {
   kind: "unary",
-  operation: READ,
+  operation: READ_TOPIC,
   decode(body, call) {
     const message = readRequest(ConsumeRequestSchema, body);
     const { maxRecords: recordsMax, maxBytes: bytesMax, wait } = message;

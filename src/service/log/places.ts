@@ -2,7 +2,7 @@
 import { type Cursor, formatCursor, type PartitionPosition } from "../../base/cursor.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { ownIdOf } from "../../base/generations.ts";
-import { allPartitions, partitionName, partitionOfKey } from "../../base/partitions.ts";
+import { allPartitions, partitionName } from "../../base/partitions.ts";
 import { type PartitionedTopic, partitionRequired } from "../../topics/records/partitioning.ts";
 import type { Partition } from "../../topics/topics.ts";
 import type { Bound } from "./bounds.ts";
@@ -71,23 +71,13 @@ function boundIn({ positions, timeUs }: Cursor, partition: number): Bound {
  * Returns the cursor with the topic's present ID, and with a position for each of its partitions.
  * @throws TOPIC_REPLACED; PARTITION_REQUIRED for the cursor of a single partition
  */
-export function covering(
-  topic: PartitionedTopic,
-  cursor: Cursor,
-  { key, isPrefix }: Pick<Selection, "key" | "isPrefix">,
-): Cursor {
+export function covering(topic: PartitionedTopic, cursor: Cursor): Cursor {
   const whole = ofWholeTopic(topic, cursor);
   if (whole !== undefined) return whole;
   const { generations, id, name, partitionCount } = topic;
   const partitions = cursor.positions.length === 1 ? allPartitions(partitionCount) : [];
   const own = partitions.find((at) => ownIdOf(id, generations, at) === cursor.topicId);
   if (own === undefined) throw foreignCursor(name, id);
-  // The key has selected this partition until the topic grew. Its records in the other partitions are all newer.
-  const firstCount = generations?.[0]?.partitionCount;
-  if (firstCount && key.length > 0 && !isPrefix && partitionOfKey(key, firstCount) === own) {
-    const positions = partitions.map((at) => (at === own ? cursor.positions[0] : undefined));
-    return { topicId: id, positions, timeUs: 0 };
-  }
   const advice = `Name that partition, "${partitionName(name, own)}"`;
   throw partitionRequired(topic, "the cursor covers only one", advice);
 }

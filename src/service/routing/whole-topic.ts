@@ -50,7 +50,7 @@ export class WholeTopic {
 
   /**
    * Runs `serveWhole`. The parts have the topic's ID instead of the caller's, so this checks the latter, and notices when this
-   * server has split the request by the partitions of a deleted topic.
+   * server has split the request by the partitions of a topic that was deleted or has grown.
    * @throws TOPIC_NOT_FOUND, after which the service routes the request again
    */
   async serve<Result>(
@@ -62,9 +62,11 @@ export class WholeTopic {
       if (topicId > id + partitionCount) throw topicReplaced(name, id, topicId);
       return await serve();
     } catch (thrown) {
-      const isReplaced =
-        hasReason(thrown, "TOPIC_REPLACED") || hasReason(thrown, "TOPIC_NOT_FOUND");
-      if (!isReplaced || (thrown as ProglogError).metadata["outcome"] === "unknown") throw thrown;
+      const isOutdated =
+        hasReason(thrown, "TOPIC_REPLACED") ||
+        hasReason(thrown, "TOPIC_NOT_FOUND") ||
+        (hasReason(thrown, "PARTITION_REQUIRED") && "grownFrom" in thrown.metadata);
+      if (!isOutdated || (thrown as ProglogError).metadata["outcome"] === "unknown") throw thrown;
       const { view } = this.node;
       await view.confirmCatalogue({ caller: this.context });
       throw view.partitioned(name)?.id === id ? thrown : topicNotFound(name);

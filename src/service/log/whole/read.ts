@@ -1,0 +1,41 @@
+import { formatCursor, type PartitionPosition } from "../../../base/cursor.ts";
+import type { Operation } from "../../operation.ts";
+import type { WholeTopic } from "../../routing/whole-topic.ts";
+import { lastCountOf } from "../bounds.ts";
+import { covering } from "../places.ts";
+import { READ, type ReadRequest, type ReadResult } from "../read.ts";
+import { readWholePage } from "./page-reader.ts";
+import { startsOf } from "./starts.ts";
+
+/** Reads the records of one response, from one partition or from all partitions of a topic. */
+export const READ_TOPIC: Operation<ReadRequest, ReadResult> = {
+  ...READ,
+  serveWhole: readWhole,
+};
+
+/** Reads one page of a partitioned topic. */
+export async function readWhole(whole: WholeTopic, given: ReadRequest): Promise<ReadResult> {
+  const { topic } = whole;
+  const { end, isNewestFirst } = given;
+  const cursor = given.cursor && covering(topic, given.cursor);
+  const request = {
+    ...given,
+    cursor,
+    end: end?.at === "cursor" ? { ...end, cursor: covering(topic, end.cursor) } : end,
+  };
+  const starts = await startsOf(whole, request);
+  const { slice, ends, beginnings } = await readWholePage(whole, request, starts);
+  // Nothing precedes the first record. As an offset, that position would be lost with the next trim.
+  const stays = (partition: number) =>
+    isNewestFirst && cursor?.timeUs === 0 && cursor.positions[partition] === undefined;
+  const cursorAt = (all: readonly PartitionPosition[]) => {
+    const positions = all.map((position, partition) => (stays(partition) ? undefined : position));
+    return formatCursor({ topicId: topic.id, positions, timeUs: 0 });
+  };
+  const places = {
+    cursor: cursorAt(ends),
+    isAtEnd: slice.isAtEnd || slice.recordCount === lastCountOf(request),
+    startCursor: isNewestFirst ? cursorAt(beginnings) : undefined,
+  };
+  return { slice: { ...slice, ...places }, topicId: topic.id, cleanOffset: 0 };
+}
