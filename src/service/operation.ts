@@ -18,6 +18,8 @@ export interface Target extends PartitionAddress {
   readonly orHere?: true;
   /** The client finds the leader itself, so the request is neither forwarded nor kept waiting. It names a partition. */
   readonly onlyHere?: true;
+  /** An older server would ignore a field of the request, so it must refuse the forwarded request. */
+  readonly needsOwnVersion?: boolean;
 }
 
 /** What an operation's requests are about, and which server serves them. */

@@ -375,10 +375,11 @@ export class Service {
       const name = partition?.topic.name ?? target.topic;
       if (node.view.partitioned(name)?.id !== partition?.topic.id) throw topicNotFound(name);
       if (found === undefined) return await serve(node, request, context, search.need);
-      const leader =
-        partition === undefined
-          ? found
-          : { ...found, partitionId: partitionIdOf(partition.topic.id, partition.index) };
+      const leader: Attempt["leader"] = {
+        ...found,
+        ...(partition && { partitionId: partitionIdOf(partition.topic.id, partition.index) }),
+        ...(target.needsOwnVersion === true && { needsOwnVersion: true }),
+      };
       // The other server cannot see this client's connection.
       if (mayWait(request as WaitingRequest)) context.cancelIfClientEnds();
       return await forward({ leader, topic: target.topic, isWrite, context });

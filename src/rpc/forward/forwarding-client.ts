@@ -1,6 +1,10 @@
 import { type Abortable, onAbort } from "../../base/abortable.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
-import { SERVER_ID_HEADER, STREAM_RECORDS_HEADER } from "../../base/routing-headers.ts";
+import {
+  addresseeOf,
+  SERVER_ID_HEADER,
+  STREAM_RECORDS_HEADER,
+} from "../../base/routing-headers.ts";
 import { MIB } from "../../base/units.ts";
 import {
   ANONYMOUS_HEADER,
@@ -35,6 +39,8 @@ interface Addressee {
   readonly nodeId?: string;
   /** Of the partition that has been selected for the call. */
   readonly partitionId?: number;
+  /** A server of an earlier version refuses the call. */
+  readonly needsOwnVersion?: true;
 }
 
 /**
@@ -119,10 +125,12 @@ export class ForwardingClient {
     return stream;
   }
 
-  #fieldsFor(context: RequestContext, { nodeId, partitionId }: Addressee): Record<string, string> {
+  #fieldsFor(context: RequestContext, server: Addressee): Record<string, string> {
+    const { needsOwnVersion, nodeId, partitionId } = server;
     const fields: Record<string, string> = { [FORWARDED_HEADER]: this.#service.nodeId ?? "" };
     // A server of another cluster may have taken over the address.
-    if (nodeId !== undefined) fields[SERVER_ID_HEADER] = nodeId;
+    const addressee = needsOwnVersion ? addresseeOf(nodeId) : nodeId;
+    if (addressee !== undefined) fields[SERVER_ID_HEADER] = addressee;
     if (partitionId !== undefined) fields[PARTITION_HEADER] = `${partitionId}`;
     // The other server needs only the caller and the trace. The other fields belong to the client or to a proxy.
     const { credentials, trace } = context.origin;

@@ -62,10 +62,12 @@ export const BY_SELECTION: Rule<Selection> = {
     isPrefix ? useOfPrefix(key) : useOfKeys([key]),
   ),
   partitionOf: ({ key, isPrefix }, topic) => (isPrefix ? undefined : partitionOfKeys([key], topic)),
-  targetOf({ topic, start, cursor, isNewestFirst, consistency, key }) {
+  targetOf({ topic, start, cursor, end, isNewestFirst, consistency, key }) {
     const isFromEnd = start === undefined ? isNewestFirst && !cursor : start.at === "last";
     const need = consistency ?? (isFromEnd ? "leader" : "replica");
-    return { topic, need, isByKey: key.length > 0 };
+    const takesLast = isNewestFirst && start?.at === "last" && start.count > 0;
+    const needsOwnVersion = cursor !== undefined || end !== undefined || takesLast;
+    return { topic, need, isByKey: key.length > 0, needsOwnVersion };
   },
 };
 

@@ -23,7 +23,7 @@ export class AttemptError extends Error {
 
 export interface Forwarded {
   /** With `partitionId` if the request names only its topic, and this server has selected the partition. */
-  readonly leader: LeaderPlace & { readonly partitionId?: number };
+  readonly leader: LeaderPlace & { readonly partitionId?: number; readonly needsOwnVersion?: true };
   readonly topic: string;
   readonly isWrite: boolean;
 }
