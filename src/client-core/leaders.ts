@@ -1,6 +1,6 @@
 /**
  * Sends calls straight to the leader of their partition, which saves the cluster the work of forwarding them. Both clients
- * use this rule, and docs/reference/client-protocol.md describes it for others (ADR 92).
+ * use this rule, and docs/internals/client-routing.md describes it (ADR 92).
  *
  * The response to a forwarded call names the leader. The client then looks for that server in the background, among the
  * listed URLs and at its advertised address if the configured trust covers that. Until a health check has returned the

@@ -17,7 +17,7 @@ import {
 import { startProgram } from "../platform/start-program.ts";
 import { toRetryDelayMs } from "./groups/attempts.ts";
 import { checkKnown } from "./input.ts";
-import { readsOfGiven } from "./transactions/given-records.ts";
+import { checkExpected, readsOfGiven } from "./transactions/given-records.ts";
 import { Staging, stagedRecord } from "./transactions/staging.ts";
 import type {
   AnyRecord,
@@ -187,7 +187,7 @@ export async function testJob(
       await state.outputs();
     },
     async staged() {
-      await transaction.prepare();
+      for await (const [expected, last] of transaction.expected()) checkExpected(expected, last);
       return (await transaction.outputs()).map((one) => ({
         topic: one.topic,
         record: withOptions(stagedRecord(one), one.options, record.time),

@@ -24,7 +24,7 @@ type Client = (calls: FetchCalls, fail: () => never) => Promise<unknown>;
 const CLIENTS: Readonly<Record<string, Client>> = {
   producers: (calls) => new BatchSender(calls, { name: "t" }, 30_000).send(new Uint8Array(2)),
   "readers by key": (calls) =>
-    readLatest(new BatchSender(calls, { name: "t" }, 30_000), [new Uint8Array(1)], NEVER),
+    readLatest({ calls, timeoutMs: 30_000 }, { name: "t", signal: NEVER }, [new Uint8Array(1)]),
   async followers({ clock, random, failureOf, timeoutError }, fail) {
     let callCount = 0;
     async function* consumeStream() {
@@ -101,9 +101,9 @@ for (const [name, client] of Object.entries(CLIENTS)) {
 
 test("readers by key retry until shortly before their timeout", async () => {
   const times = await retryTimes((calls) =>
-    readLatest(new BatchSender(calls, { name: "t" }, 3_000), [new Uint8Array(1)], NEVER).catch(
-      () => {},
-    ),
+    readLatest({ calls, timeoutMs: 3_000 }, { name: "t", signal: NEVER }, [
+      new Uint8Array(1),
+    ]).catch(() => {}),
   );
   for (const retries of times) assert.ok((retries.at(-1) ?? 0) >= 2_750, `${retries}`);
 });

@@ -10,7 +10,7 @@ import { contentsOf, numberIn } from "../client-core/wire.js";
 import { startProgram } from "../platform/start-program.js";
 import { toRetryDelayMs } from "./groups/attempts.js";
 import { checkKnown } from "./input.js";
-import { readsOfGiven } from "./transactions/given-records.js";
+import { checkExpected, readsOfGiven } from "./transactions/given-records.js";
 import { Staging, stagedRecord } from "./transactions/staging.js";
 import { addData } from "./values/schema.js";
 import { bytesOf, partsOf } from "./values/values.js";
@@ -120,7 +120,8 @@ export async function testJob(given, options = {}) {
             await state.outputs();
         },
         async staged() {
-            await transaction.prepare();
+            for await (const [expected, last] of transaction.expected())
+                checkExpected(expected, last);
             return (await transaction.outputs()).map((one) => ({
                 topic: one.topic,
                 record: withOptions(stagedRecord(one), one.options, record.time),

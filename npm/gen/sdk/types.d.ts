@@ -228,15 +228,19 @@ export interface RecordBatch<Read = LogRecord> {
     readonly isCaughtUp: boolean;
 }
 export interface ListKeysOptions extends Pick<ReadOptions, "keyPrefix" | "partition" | "signal">, InvalidOption {
+    /** `"newest"` (default) lists the key with the most recent record first, and `"key"` lists in ascending order of the keys' bytes. */
+    readonly order?: "newest" | "key" | undefined;
+    /** With the order `"key"`, lists only the keys above this one. */
+    readonly startAfter?: string | Uint8Array | undefined;
     /** Returns the records with empty values. A schema is then not applied. */
     readonly omitValues?: boolean | undefined;
     /** Lists one page of 1 to 1,000 keys, and sets `nextPageToken`. By default, the list has all keys. */
     readonly limit?: number | undefined;
-    /** Continues a list with the same `keyPrefix` and `partition`, as of the same `cursor`. */
+    /** Continues a list with the same `keyPrefix`, `order` and `partition`, as of the same `cursor`. */
     readonly pageToken?: string | undefined;
 }
 /**
- * The latest record of each key, most recent first. Iterating loads the pages as they are needed. After a `break` or an
+ * The latest record of each key. Iterating loads the pages as they are needed. After a `break` or an
  * error, another loop continues with the next record.
  */
 export interface KeyList<Read = LogRecord> extends AsyncIterable<Read> {
@@ -263,6 +267,8 @@ export type DeleteKeysOptions = ({
 export interface DeletedKeys {
     /** The number of keys. A key counts once for each partition that had it. */
     readonly count: number;
+    /** The number of unfinished jobs of these keys that were canceled. It is always set. */
+    readonly canceledJobs?: number;
     /** True if their earlier records stay readable, because the topic has `eraseDeletedKeys: false`. */
     readonly keepsHistory: boolean;
 }

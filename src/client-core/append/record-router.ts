@@ -171,14 +171,16 @@ export class RecordRouter<R extends RoutedRecord, S extends SenderState> {
   }
 
   /** Removes the records of a queue's next batch, for {@link start}. A record with a condition is alone. */
-  take({ waiting, recordsMax, bytesMax }: PartitionQueue<R, S>): R[] {
+  take({ layout, waiting, recordsMax, bytesMax }: PartitionQueue<R, S>): R[] {
     let [count, byteCount] = [0, 0];
     const firstEndMs = waiting[0]?.endMs ?? 0;
-    for (const { nextOffset, bytes, endMs } of waiting) {
+    for (const { nextOffset, bytes, endMs, partition } of waiting) {
       byteCount += bytes.length;
       // A record that another partition has given back is older than those before it.
       const isApart = Math.abs(endMs - firstEndMs) > this.#timeoutMs * DEADLINE_SPREAD;
       if (count > 0 && (nextOffset !== undefined || isApart || byteCount > bytesMax)) break;
+      // The server copies all tombstones of a batch or none, and must not copy those for a named partition.
+      if (!layout.isByKey && partition !== waiting[0]?.partition) break;
       count += 1;
       if (nextOffset !== undefined || count === recordsMax) break;
     }

@@ -21,7 +21,6 @@ import { inPartition } from "../partition-errors.ts";
 import { withRetries } from "../transport/retry.ts";
 import { BatchSender, type Call } from "./batch-sender.ts";
 import { placeOf, refusalOf } from "./placement.ts";
-import { TombstoneCopies } from "./tombstone-copies.ts";
 import type { Queue, Waiting } from "./waiting.ts";
 
 export * as extras from "./extras.ts";
@@ -49,7 +48,6 @@ export class Layouts {
   readonly #appender: Appender;
   readonly #chooser: PartitionChooser<Waiting, BatchSender>;
   readonly #clock: Clock;
-  readonly #copies: TombstoneCopies;
   /** Retries have their own limit, so that they do not delay first attempts. */
   readonly #limits = { first: new CallLimit(), retries: new CallLimit() };
   #finding: Promise<void> | undefined;
@@ -59,7 +57,6 @@ export class Layouts {
     this.#appender = appender;
     const { clock, random } = appender.sender.calls;
     this.#clock = clock;
-    this.#copies = new TombstoneCopies(appender.sender);
     this.#chooser = new PartitionChooser(appender.router, random.safeInteger());
   }
 
@@ -92,12 +89,6 @@ export class Layouts {
       one.reject(by instanceof Error ? by : this.named(by.sender.expired(), by));
     for (const queue of avoided) this.#retest(queue);
     for (const queue of ready) this.#appender.drain(queue);
-  }
-
-  /** See {@link TombstoneCopies.append}. */
-  copyTombstones({ layout, partition }: Queue, records: readonly Waiting[]): Promise<void> {
-    const unplaced = records.filter((one) => one.partition === undefined);
-    return this.#copies.append(layout, partition, unplaced);
   }
 
   /** Adds the partition to an error, if the topic has several. */

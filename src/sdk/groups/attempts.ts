@@ -280,7 +280,7 @@ export class Attempts {
       // In a task of its own, `AsyncLocalStorage.enterWith` cannot change the worker's context.
       await Promise.resolve().then(start);
       transaction.end();
-      if (transaction.isUsed) await transaction.prepare();
+      if (transaction.isUsed) await transaction.outputs();
     } catch (thrown) {
       transaction.end();
       const isOfTombstone = schema && jobs.length === 1 && jobs[0]?.record.isDeletion;

@@ -1,6 +1,6 @@
 import { concat } from "../../base/bytes.ts";
 import { checkKnown, wrongKind } from "../../base/option-names.ts";
-import { partitionName, topicOfName } from "../../base/partitions.ts";
+import { topicOfName } from "../../base/partitions.ts";
 import { FAILED_CONDITIONS } from "../../client-core/append/producer-state.ts";
 import { layoutOf } from "../../client-core/partition-layout.ts";
 import {
@@ -9,10 +9,9 @@ import {
   optionFields,
   withBatch,
 } from "../append/record-options.ts";
-import { toCount } from "../input.ts";
 import type { LogError } from "../log-error.ts";
 import { partitionRequired } from "../partition-errors.ts";
-import { type KeyReader, type Latest, readLatest } from "../read/read-latest.ts";
+import { readLatest, type Snapshot } from "../read/read-latest.ts";
 import {
   CALL_OPTIONS,
   type Change,
@@ -27,50 +26,16 @@ import { ConflictTimeout } from "./conflict-timeout.ts";
 
 type Decide = (records: readonly (LogRecord | undefined)[]) => Decision | Promise<Decision>;
 
-export type SnapshotCall = Pick<TopicCall, "options" | "signal"> & { readonly sender: KeyReader };
-
-const loadPartitions = () => import("./partitioned-keys.ts");
-
 /** @throws {LogError} @throws {SchemaError} */
 export async function latest(
-  call: TopicCall,
+  { sender, schema, options, signal }: TopicCall,
   keys: readonly Uint8Array[],
 ): Promise<(LogRecord | undefined)[]> {
-  checkKnown(call.options, CALL_OPTIONS);
-  const records = await readSnapshot(call, keys).then(
-    (found) => found.records,
-    async (error: LogError) => {
-      if (error?.reason === "KEYS_SPAN_PARTITIONS")
-        return await (await loadPartitions()).readEach(call.sender, keys, call.signal, error);
-      if (error?.reason !== "PARTITION_REQUIRED") throw error;
-      return await (await loadPartitions()).searchAll(call.sender, keys, call.signal, error);
-    },
-  );
-  await checkRecords(call.schema, records);
+  checkKnown(options, CALL_OPTIONS);
+  const lookUp = { name: sender.topic.name, partition: options.partition, signal };
+  const records = (await readLatest(sender, lookUp, keys)).map(({ record }) => record);
+  await checkRecords(schema, records);
   return records;
-}
-
-/** Reads the partition that the caller has named, or else the one that the server selects by the keys. */
-export async function readSnapshot(
-  { sender, options: { partition }, signal }: SnapshotCall,
-  keys: readonly Uint8Array[],
-): Promise<Latest> {
-  const { name } = sender.topic;
-  if (partition !== undefined) {
-    const where = { name: partitionName(name, toCount(partition, "partition")), topicId: 0 };
-    try {
-      return await readLatest(sender, keys, signal, where);
-    } catch (thrown) {
-      // The only partition of a topic has the topic's own name.
-      if (partition > 0 || (thrown as LogError)?.reason !== "TOPIC_NOT_FOUND") throw thrown;
-    }
-  }
-  try {
-    return await readLatest(sender, keys, signal);
-  } catch (thrown) {
-    if ((thrown as LogError)?.reason !== "WRONG_PARTITION") throw thrown;
-    throw (await loadPartitions()).spanError(name, keys, thrown as LogError);
-  }
 }
 
 /** @throws {SchemaError} */
@@ -111,13 +76,16 @@ async function decideAndAppend(
   if (typeof decide !== "function") throw wrongKind(decide, "the callback", "a function");
   if (keys.length === 0) throw new TypeError("Cannot run transact: expected at least one key");
   const timeout = new ConflictTimeout(sender.calls.clock, sender.timeoutMs);
+  const lookUp = { name, partition: options.partition, signal, onePartition: true } as const;
   for (;;) {
-    const found = await readSnapshot(call, keys).catch((error: LogError) => {
+    const found = await readLatest(sender, lookUp, keys).catch((error: LogError) => {
       if (error?.reason !== "PARTITION_REQUIRED") throw error;
       const advice = "its clients choose the partition of a key, so pass the option partition";
       throw partitionRequired(name, layoutOf(error.metadata), "run transact", advice);
     });
-    const { records, readOffset: since = 0, topicId, partition } = found;
+    const records = found.map(({ record }) => record);
+    const snapshot = found[0]?.snapshots[0] as Snapshot;
+    const { readOffset: since, topicId, partition } = snapshot;
     await checkRecords(schema, records);
     const decided = (await decide(records)) ?? [];
     if (!Array.isArray(decided))
@@ -135,7 +103,13 @@ async function decideAndAppend(
     const target =
       partition === undefined || topicOfName(name) !== name
         ? sender
-        : await (await loadPartitions()).senderFor(call.appender, found, keys, encoded, isNamed);
+        : await (await import("./partition-sender.ts")).senderFor(
+            call.appender,
+            snapshot,
+            keys,
+            encoded,
+            isNamed,
+          );
     try {
       const appended = await target.send(batch, { unchanged: { keys, since }, topicId });
       const result = withBatch(NOTHING_APPENDED, appended, encoded.length);

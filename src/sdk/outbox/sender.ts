@@ -1,11 +1,9 @@
 import { Backoff } from "../../base/backoff.ts";
 import { concat } from "../../base/bytes.ts";
-import { parsePartitionName } from "../../base/partitions.ts";
 import { formatCursor } from "../../client-core/cursor.ts";
 import { layoutOf, type PartitionLayout } from "../../client-core/partition-layout.ts";
 import { BatchSender } from "../append/batch-sender.ts";
 import { encodeOptions, optionFields } from "../append/record-options.ts";
-import { TombstoneCopies } from "../append/tombstone-copies.ts";
 import type { Connected } from "../connected.ts";
 import { LogError } from "../log-error.ts";
 import { report } from "../logging.ts";
@@ -119,20 +117,6 @@ export function startSending(
     if (end !== undefined) await store.sent({ topic: batch.topic, numbers }, end);
     return end !== undefined;
   };
-  /** @param batch of one partition of a topic that is partitioned by client */
-  const copyTombstones = async (
-    { numbers, records, topic }: KeptBatch,
-    layout: PartitionLayout,
-  ) => {
-    const own = parsePartitionName(topic);
-    if (own === undefined) return;
-    const encoded = records.map((record, at) => ({
-      bytes: encodeKept(record, idOf(numbers[at] ?? 0)),
-      options: record.options,
-    }));
-    const reader = { calls: log.calls, timeoutMs: log.timeoutMs, topic: { name: own.topic } };
-    await new TombstoneCopies(reader).append(layout, own.partition, encoded);
-  };
   /** @param batch the first records of `oldest` that belong to one partition @returns how long to wait */
   const send = async (batch: KeptBatch, oldest: KeptBatch, layout?: PartitionLayout) => {
     const { topicId = 0, isByKey = true } = layout ?? {};
@@ -149,10 +133,9 @@ export function startSending(
       backoff.reset();
       return 0;
     }
-    if (layout?.isByKey === false) await copyTombstones(batch, layout);
     if (!(await store.setUnsure(page, batch))) return LEASE_POLL_MS;
     const { firstOffset } = await sender
-      .send(encode(batch), { topicId })
+      .send(encode(batch), { topicId, copiesTombstones: !isByKey })
       .catch(async (error: LogError) => {
         if (!error.mayBeDone) await store.setUnsure(page, undefined);
         throw error;

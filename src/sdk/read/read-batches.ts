@@ -5,7 +5,7 @@ import { checkKnown } from "../input.ts";
 import type { TopicCall } from "../session.ts";
 import type { BatchReadOptions, LogRecord, RecordBatch, Resumable } from "../types.ts";
 import { readMessages } from "./messages.ts";
-import { isValid } from "./newest-first.ts";
+import { isValid } from "./pages.ts";
 
 const RECORDS_MAX = 1_000;
 

@@ -1,122 +1,140 @@
 import { ByteWriter } from "../../base/bytes.ts";
 import { partitionName, topicOfName } from "../../base/partitions.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
-import { FieldCursor } from "../../client-core/wire.ts";
+import { contentsOf, decodePacked, numberIn, optionalNumberIn } from "../../client-core/wire.ts";
 import {
   GET_LATEST_REQUEST_KEYS_TAG,
+  GET_LATEST_REQUEST_ONE_PARTITION_NUMBER,
   GET_LATEST_REQUEST_READ_OFFSET_TAG,
   GET_LATEST_REQUEST_TOPIC_ID_TAG,
   GET_LATEST_REQUEST_TOPIC_TAG,
   GET_LATEST_RESPONSE_PARTITION_TAG,
   GET_LATEST_RESPONSE_READ_OFFSET_TAG,
   GET_LATEST_RESPONSE_RESULTS_TAG,
+  GET_LATEST_RESPONSE_SNAPSHOTS_TAG,
   GET_LATEST_RESPONSE_TOPIC_ID_TAG,
   LATEST_RECORD_RECORD_TAG,
+  PARTITION_SNAPSHOT_KEY_NUMBERS_TAG,
+  PARTITION_SNAPSHOT_PARTITION_TAG,
+  PARTITION_SNAPSHOT_READ_OFFSET_TAG,
+  PARTITION_SNAPSHOT_TOPIC_ID_TAG,
 } from "../../gen/fields.ts";
 import { LogError } from "../log-error.ts";
 import type { LogRecord } from "../types.ts";
 import { Received } from "../values/values.ts";
+import { openNamed } from "./named-partition.ts";
 import { type Caller, retrier } from "./retrier.ts";
 
 /** Of one call. */
 const KEYS_MAX = 1_000;
 
-/** The last records of some keys, as they were at one moment. */
+/** The state of one partition that a look-up has read. */
+export interface Snapshot {
+  /** Undefined unless the topic is partitioned. */
+  readonly partition: number | undefined;
+  readonly topicId: number;
+  /** The records before this offset were read. */
+  readonly readOffset: number;
+}
+
+/** What a look-up has found for one key. */
 export interface Latest {
   /** Undefined for a key without a record. */
-  readonly records: (LogRecord | undefined)[];
-  /** The append time of each record, or 0. */
-  readonly timesUs: number[];
-  /** No later record than those before this offset was looked at. */
-  readOffset: number | undefined;
-  topicId: number;
-  /** Undefined unless the topic is partitioned. */
-  partition: number | undefined;
+  readonly record: LogRecord | undefined;
+  /** There are several if the topic is partitioned by client. */
+  readonly snapshots: readonly Snapshot[];
 }
 
-export interface KeyReader extends Caller {
-  readonly topic: { readonly name: string };
+export interface LookUp {
+  readonly name: string;
+  readonly partition?: number | undefined;
+  readonly signal: AbortSignal;
+  /** The look-up fails unless all keys can be read from one snapshot. */
+  readonly onePartition?: true;
 }
 
-/** @param where the topic or partition, if it is not that of the sender @throws {LogError} */
-export async function readLatest(
-  sender: KeyReader,
+/** @returns an item for each key @throws {LogError} */
+export function readLatest(
+  caller: Caller,
+  { name: topic, partition, signal, onePartition }: LookUp,
   keys: readonly Uint8Array[],
-  signal: AbortSignal,
-  { name, topicId } = { name: sender.topic.name, topicId: 0 },
-): Promise<Latest> {
-  const { calls } = sender;
-  const latest: Latest = {
-    records: [],
-    timesUs: [],
-    readOffset: undefined,
-    topicId,
-    partition: undefined,
-  };
-  const retry = retrier(sender, signal);
-  while (latest.records.length < keys.length) {
-    const request = encodeRequest(name, keys, latest);
-    try {
-      await retry(async () =>
-        addAnswer(latest, await calls.call("LogService/GetLatest", request, signal)),
-      );
-    } catch (thrown) {
-      const isOutdated = thrown instanceof LogError && thrown.reason === "OFFSET_OUT_OF_RANGE";
-      if (!isOutdated || latest.readOffset === undefined) throw thrown;
-      // A deletion, compaction or retention has passed the snapshot.
-      Object.assign(latest, { records: [], timesUs: [], readOffset: undefined });
+): Promise<Latest[]> {
+  const retry = retrier(caller, signal);
+  return openNamed(topic, partition, async (name) => {
+    let found: Latest[] = [];
+    /** Later calls read the same snapshot, if the first one has read only one. */
+    let snapshot: Snapshot | undefined;
+    while (found.length < keys.length) {
+      const some = keys.slice(found.length, found.length + KEYS_MAX);
+      const request = encodeRequest(name, some, snapshot, onePartition);
+      try {
+        const response = await retry(() =>
+          caller.calls.call("LogService/GetLatest", request, signal),
+        );
+        const { items, only } = decodeResponse(response);
+        if (found.length === 0) snapshot = only;
+        found.push(...items);
+      } catch (thrown) {
+        const reason = snapshot && (thrown as LogError)?.reason;
+        // A deletion, compaction or retention has passed the snapshot.
+        if (reason === "OFFSET_OUT_OF_RANGE") found = [];
+        else if (reason !== "WRONG_PARTITION" || onePartition) throw thrown;
+        snapshot = undefined;
+      }
     }
-  }
-  return latest;
+    return found;
+  });
 }
 
 function encodeRequest(
   topic: string,
   keys: readonly Uint8Array[],
-  { records, readOffset, topicId, partition }: Latest,
+  snapshot: Snapshot | undefined,
+  onePartition: boolean | undefined,
 ): Uint8Array {
+  const partition = snapshot?.partition;
   const name = partition === undefined ? topic : partitionName(topicOfName(topic), partition);
   const request = new ByteWriter().u8(GET_LATEST_REQUEST_TOPIC_TAG).text(name);
-  const first = records.length;
-  for (const key of keys.slice(first, first + KEYS_MAX))
-    request.u8(GET_LATEST_REQUEST_KEYS_TAG).sized(key);
-  if (readOffset !== undefined) request.u8(GET_LATEST_REQUEST_READ_OFFSET_TAG).varint(readOffset);
-  if (topicId !== 0) request.u8(GET_LATEST_REQUEST_TOPIC_ID_TAG).varint(topicId);
+  for (const key of keys) request.u8(GET_LATEST_REQUEST_KEYS_TAG).sized(key);
+  if (onePartition) request.varint(GET_LATEST_REQUEST_ONE_PARTITION_NUMBER * 8).u8(1);
+  if (snapshot !== undefined) {
+    request.u8(GET_LATEST_REQUEST_READ_OFFSET_TAG).varint(snapshot.readOffset);
+    request.u8(GET_LATEST_REQUEST_TOPIC_ID_TAG).varint(snapshot.topicId);
+  }
   return request.finish();
 }
 
-/** An answer has as many results as fit. */
-function addAnswer(latest: Latest, answer: Uint8Array): void {
-  const found: (ConsumedRecord | undefined)[] = [];
-  const field = new FieldCursor();
-  field.reset(answer);
-  while (field.next()) {
-    if (field.tag === GET_LATEST_RESPONSE_RESULTS_TAG) found.push(recordIn(answer, field));
-    else if (field.tag === GET_LATEST_RESPONSE_PARTITION_TAG)
-      latest.partition = field.safeInteger();
-    else if (field.tag === GET_LATEST_RESPONSE_READ_OFFSET_TAG)
-      latest.readOffset = field.safeInteger();
-    else if (field.tag === GET_LATEST_RESPONSE_TOPIC_ID_TAG) latest.topicId = field.safeInteger();
+/** A response has as many results as fit. @returns those, and the snapshot if there is only one */
+function decodeResponse(response: Uint8Array): { items: Latest[]; only: Snapshot | undefined } {
+  const several = contentsOf(response, GET_LATEST_RESPONSE_SNAPSHOTS_TAG);
+  const only =
+    several.length > 0
+      ? undefined
+      : {
+          partition: optionalNumberIn(response, GET_LATEST_RESPONSE_PARTITION_TAG),
+          topicId: numberIn(response, GET_LATEST_RESPONSE_TOPIC_ID_TAG),
+          readOffset: numberIn(response, GET_LATEST_RESPONSE_READ_OFFSET_TAG),
+        };
+  const ofAll: Snapshot[] = only ? [only] : [];
+  const decoded = new ConsumedRecord();
+  const items = contentsOf(response, GET_LATEST_RESPONSE_RESULTS_TAG).map((result) => {
+    const [bytes] = contentsOf(result, LATEST_RECORD_RECORD_TAG);
+    if (bytes) decoded.decode(bytes, 0, bytes.length);
+    const record = bytes && new Received(decoded, decoded.partition ?? only?.partition);
+    return { record, snapshots: ofAll };
+  });
+  for (const message of several) {
+    const snapshot = {
+      partition: numberIn(message, PARTITION_SNAPSHOT_PARTITION_TAG),
+      topicId: numberIn(message, PARTITION_SNAPSHOT_TOPIC_ID_TAG),
+      readOffset: numberIn(message, PARTITION_SNAPSHOT_READ_OFFSET_TAG),
+    };
+    const numbers = contentsOf(message, PARTITION_SNAPSHOT_KEY_NUMBERS_TAG).flatMap(decodePacked);
+    if (numbers.length === 0) ofAll.push(snapshot);
+    for (const item of numbers.flatMap((at) => items[at] ?? [])) item.snapshots = [snapshot];
   }
-  for (const record of found) {
-    latest.records.push(record && new Received(record, latest.partition));
-    latest.timesUs.push(record?.appendTimeUs ?? 0);
-  }
-  latest.readOffset ??= 0;
-  if (found.length > 0) return;
+  if (items.length > 0) return { items, only };
   throw new LogError("Cannot read the latest records: the response has no results", {
     code: "internal",
   });
-}
-
-function recordIn(answer: Uint8Array, { start, end }: FieldCursor): ConsumedRecord | undefined {
-  const field = new FieldCursor();
-  field.reset(answer, start, end);
-  while (field.next()) {
-    if (field.tag !== LATEST_RECORD_RECORD_TAG) continue;
-    const record = new ConsumedRecord();
-    record.decode(answer, field.start, field.end);
-    return record;
-  }
-  return undefined;
 }

@@ -2,258 +2,61 @@
 
 import { ByteWriter } from "../../base/bytes.ts";
 import { FUNCTION } from "../../base/option-names.ts";
-import { allPartitions, partitionName } from "../../base/partitions.ts";
-import { ConsumedRecord } from "../../client-core/consumed-record.ts";
+import { encodeSelection } from "../../client-core/reader.ts";
+import { numberIn, textIn } from "../../client-core/wire.ts";
 import {
-  afterGrowth,
-  type Cursor,
-  formatCursor,
-  type PartitionPosition,
-} from "../../client-core/cursor.ts";
-import { MESSAGE_BYTES_MAX } from "../../client-core/link-window.ts";
-import { startAt } from "../../client-core/partition-feeds.ts";
-import { layoutOf } from "../../client-core/partition-layout.ts";
-import {
-  encodeRequest,
-  ReadMessage,
-  type ReadStart,
-  type Selection,
-} from "../../client-core/reader.ts";
-import { splitFields } from "../../client-core/wire.ts";
-import {
-  CONSUME_REQUEST_MAX_BYTES_TAG,
+  CONSUME_REQUEST_CURSOR_NUMBER,
   CONSUME_REQUEST_MAX_RECORDS_TAG,
+  CONSUME_REQUEST_OFFSET_TAG,
+  CONSUME_REQUEST_TOPIC_TAG,
+  CONSUME_RESPONSE_AT_END_NUMBER,
+  CONSUME_RESPONSE_CURSOR_NUMBER,
+  CONSUME_RESPONSE_START_CURSOR_NUMBER,
 } from "../../gen/fields.ts";
 import { selectionOf } from "../arguments.ts";
-import { checkKnown, invalid, toCount } from "../input.ts";
-import { LogError } from "../log-error.ts";
-import { noSuchPartition, partitionRequired } from "../partition-errors.ts";
+import { checkKnown, toCount } from "../input.ts";
 import { CALL_OPTIONS, type TopicCall } from "../session.ts";
 import type { LogRecord, Page, PageOptions } from "../types.ts";
-import { checkCursor, hasLayout, notCovered, toCursor } from "./cursors.ts";
-import { forEachPartition, isValid, merge, openNamed, Pages, type Target } from "./newest-first.ts";
-import { retrier } from "./retrier.ts";
+import { toCursor } from "./cursors.ts";
+import { openNamed } from "./named-partition.ts";
+import { checkLimit, fetchPage, isValid } from "./pages.ts";
 
 const LIMIT_DEFAULT = 100;
-const LIMIT_MAX = 1_000;
 
-/** One response of every partition has about this size. */
-const RESPONSES_BYTES = 16 * 2 ** 20;
-
-const END: ReadStart = { lastRecords: 0 };
-
-interface PageCall extends TopicCall<PageOptions> {
-  readonly selection: Selection;
-  readonly limit: number;
-}
+/** The tag of a text whose field number needs two bytes. */
+const textTag = (number: number) => number * 8 + 2;
 
 /** @throws {LogError} @throws {SchemaError} @throws {TypeError} */
-export async function readPage(plain: TopicCall<PageOptions>): Promise<Page> {
-  const { options } = plain;
+export async function readPage(call: TopicCall<PageOptions>): Promise<Page> {
+  const { options } = call;
   const known = { key: 1, keyPrefix: 1, before: 1, limit: 1, onInvalid: FUNCTION } as const;
   checkKnown(options, { ...CALL_OPTIONS, ...known });
   const { before, limit = LIMIT_DEFAULT, partition } = options;
-  if (!Number.isInteger(limit) || limit < 1 || limit > LIMIT_MAX) {
-    throw invalid(limit, "limit", `an integer from 1 to ${LIMIT_MAX}`);
-  }
-  if (partition !== undefined) toCount(partition, "partition");
-  const call = { ...plain, selection: selectionOf(options), limit };
-  if (typeof before === "string") return await beforeCursor(call, toCursor(before, "before"));
-  const start = before === undefined ? END : { offset: toCount(before, "before") };
-  try {
-    return await openNamed(call, (name) => inOne(call, name, 0, start));
-  } catch (thrown) {
-    if (!(thrown instanceof LogError) || thrown.reason !== "PARTITION_REQUIRED") throw thrown;
-    if (before === undefined) return await beforeEnds(call, thrown);
-    const [what, advice] = [
-      `read before offset ${before}`,
-      "pass a cursor, or the option partition",
-    ];
-    throw partitionRequired(call.sender.topic.name, layoutOf(thrown.metadata), what, advice);
-  }
-}
-
-/** @param refusal describes the partitions */
-async function beforeEnds(call: PageCall, refusal: LogError): Promise<Page> {
-  const { topicId, partitionCount } = layoutOf(refusal.metadata);
-  const partitions = allPartitions(partitionCount);
-  const cursor = { topicId, positions: partitions.map(() => undefined), timeUs: 0 };
-  try {
-    return await inSeveral(call, cursor, partitions, END);
-  } catch (thrown) {
-    if (!(thrown instanceof LogError) || thrown.metadata["grownFrom"] === undefined) throw thrown;
-    return await beforeEnds(call, thrown);
-  }
-}
-
-async function beforeCursor(call: PageCall, cursor: Cursor): Promise<Page> {
-  const { topicId, positions, timeUs } = cursor;
-  const { name: topic } = call.sender.topic;
-  // A partition without a position or a time is read from its first record, before which there is nothing.
-  const unread = timeUs > 0 ? startAt(cursor) : undefined;
-  try {
-    if (positions.length > 1)
-      return await inSeveral(call, cursor, await partitionsOf(call, cursor), unread);
-    const start = positions[0] ?? unread ?? { offset: 0 };
-    return await openNamed(call, (name) => inOne(call, name, topicId, start));
-  } catch (thrown) {
-    if (!(thrown instanceof LogError)) throw thrown;
-    const grown = afterGrowth(cursor, thrown.metadata);
-    if (grown !== undefined) return await beforeCursor(call, grown);
-    throw hasLayout(thrown) ? notCovered(topic, topicId, thrown) : thrown;
-  }
-}
-
-/** The partitions of a cursor that the call reads. @throws {LogError} if the cursor is not one of this topic */
-async function partitionsOf(call: PageCall, cursor: Cursor): Promise<number[]> {
-  const { log, options, selection, signal } = call;
-  const { calls } = log;
-  const { name: topic } = call.sender.topic;
-  const { length } = cursor.positions;
-  const { clock, random } = calls;
-  const reading = {
-    calls,
-    clock,
-    random,
-    topic,
-    selection,
-    signal,
-    topicId: 0,
-    end: "end",
-  } as const;
-  const { keyed } = await retrier(log, signal)(() => checkCursor(reading, cursor));
-  const only = options.partition ?? keyed;
-  if (only !== undefined && only >= length) throw noSuchPartition(topic, only, length);
-  return only === undefined ? allPartitions(length) : [only];
-}
-
-/** Reads a topic with one partition, a named partition, or the one that the server selects by the key. */
-async function inOne(
-  call: PageCall,
-  name: string,
-  topicId: number,
-  start: ReadStart | PartitionPosition,
-): Promise<Page> {
-  const pages = new OlderPages(call, { name, topicId, partition: undefined }, 1);
-  const position = await pages.begin(start, call.signal);
-  await pages.load(call.signal);
-  const records = await collect(call, [pages]);
-  const cursorAt = (one: PartitionPosition) =>
-    formatCursor({ topicId: pages.target.topicId, positions: [one], timeUs: 0 });
-  const older = pages.waiting.length > 0 ? cursorAt(pages.position) : undefined;
-  return { records, older, cursor: cursorAt(position) };
-}
-
-/** @param unread where the partitions begin for which the cursor has no position; undefined leaves them out */
-async function inSeveral(
-  call: PageCall,
-  cursor: Cursor,
-  partitions: readonly number[],
-  unread: ReadStart | undefined,
-): Promise<Page> {
-  const { topicId } = cursor;
-  const topic = call.sender.topic.name;
-  const all = partitions.flatMap((partition) => {
-    const start = cursor.positions[partition] ?? unread;
-    if (start === undefined) return [];
-    const target = { name: partitionName(topic, partition), topicId, partition };
-    return { partition, start, target, pages: new OlderPages(call, target, partitions.length) };
-  });
-  const positions = [...cursor.positions];
-  await forEachPartition(call, all, async ({ partition, start, pages }, signal) => {
-    positions[partition] = await pages.begin(start, signal);
-  });
-  const first = formatCursor({ ...cursor, positions });
-  const records = await collect(
-    call,
-    all.map(({ pages }) => pages),
-  );
-  for (const { partition, pages } of all) positions[partition] = pages.position;
-  const hasOlder = all.some(({ pages }) => pages.waiting.length > 0);
-  const older = hasOlder ? formatCursor({ ...cursor, positions }) : undefined;
-  return { records, older, cursor: first };
-}
-
-/** Takes the records of the page. Afterwards, each partition with an older record has one waiting. */
-async function collect(call: PageCall, all: readonly OlderPages[]): Promise<LogRecord[]> {
-  const merged = merge(call, all);
-  const records: LogRecord[] = [];
-  while (records.length < call.limit) {
-    call.signal.throwIfAborted();
-    const [record] = (await merged.take()) ?? [];
-    if (record === undefined) break;
-    if (await isValid(call, record)) records.push(record);
-  }
-  await merged.load();
-  call.signal.throwIfAborted();
-  return records;
-}
-
-class OlderPages extends Pages {
-  readonly #call: PageCall;
-  readonly #bytesMax: number;
-  /** The next response has records below this offset. */
-  #offset = 0;
-
-  constructor(call: PageCall, target: Target, partitionCount: number) {
-    super(call, target, (call.limit + 1) / partitionCount);
-    this.#call = call;
-    this.#bytesMax = Math.min(Math.ceil(RESPONSES_BYTES / partitionCount), MESSAGE_BYTES_MAX);
-  }
-
-  /** The position after the newest record that has not been taken. */
-  get position(): PartitionPosition {
-    const next = this.waiting.at(-1)?.record;
-    return { offset: next === undefined ? this.#offset : next.offset + 1, cleanOffset: 0 };
-  }
-
-  /**
-   * Finds the offset of the start with a forward read. A newest-first response does not say where it began: its high
-   * watermark may be later, and a tail from there would miss records.
-   */
-  async begin(
-    start: ReadStart | PartitionPosition,
-    signal: AbortSignal,
-  ): Promise<PartitionPosition> {
-    if (start.offset !== undefined) {
-      this.#offset = start.offset;
-      return { cleanOffset: 0, ...start, offset: start.offset };
-    }
-    const retry = retrier(this.#call.log, signal);
-    const message = await retry(() => this.#consume(start, false, 1, signal));
-    this.#offset = message.resumeOffset;
-    message.forEachRecord(new ConsumedRecord(), ({ offset }) => {
-      this.#offset = offset;
-      return false;
+  checkLimit(limit);
+  if (typeof before === "string") toCursor(before, "before");
+  else if (before !== undefined) toCount(before, "before");
+  const selection = { ...selectionOf(options), isNewestFirst: true };
+  const load = async (start: string | number | undefined, size: number) => {
+    const { records, response } = await openNamed(call.sender.topic.name, partition, (name) => {
+      const request = new ByteWriter().u8(CONSUME_REQUEST_TOPIC_TAG).text(name);
+      encodeSelection(request, selection);
+      if (typeof start === "number") request.u8(CONSUME_REQUEST_OFFSET_TAG).varint(start);
+      else if (start) request.varint(textTag(CONSUME_REQUEST_CURSOR_NUMBER)).text(start);
+      request.u8(CONSUME_REQUEST_MAX_RECORDS_TAG).varint(size);
+      return fetchPage(call, "LogService/Consume", request.finish());
     });
-    this.target = { ...this.target, topicId: message.topicId };
-    return { offset: this.#offset, cleanOffset: message.cleanOffset };
-  }
-
-  protected override async fetch(recordsMax: number, signal: AbortSignal): Promise<ReadMessage> {
-    const message = await this.#consume({ offset: this.#offset }, true, recordsMax, signal);
-    this.#offset = message.resumeOffset;
-    this.hasMore = this.#offset > 0;
-    return message;
-  }
-
-  async #consume(
-    start: ReadStart,
-    isNewestFirst: boolean,
-    recordsMax: number,
-    signal: AbortSignal,
-  ): Promise<ReadMessage> {
-    const { calls } = this.#call.log;
-    const { name: topic, topicId } = this.target;
-    const selection = { ...this.#call.selection, isNewestFirst };
-    // The fields of a ConsumeStreamRequest without an end offset and heartbeats are those of a ConsumeRequest.
-    const head = encodeRequest(
-      { calls: { watchesSilence: true }, clock: calls.clock, topic, selection, signal },
-      { start, end: isNewestFirst ? undefined : "end", topicId, cleanOffset: 0 },
-    );
-    const request = new ByteWriter().raw(head).u8(CONSUME_REQUEST_MAX_BYTES_TAG);
-    request.varint(this.#bytesMax).u8(CONSUME_REQUEST_MAX_RECORDS_TAG).varint(recordsMax);
-    const response = await calls.call("LogService/Consume", request.finish(), signal);
-    return new ReadMessage(splitFields(response));
+    const isLast = numberIn(response, CONSUME_RESPONSE_AT_END_NUMBER * 8) === 1;
+    const older = isLast ? undefined : textIn(response, textTag(CONSUME_RESPONSE_CURSOR_NUMBER));
+    return { records, response, older };
+  };
+  let page = await load(before, limit);
+  const cursor = textIn(page.response, textTag(CONSUME_RESPONSE_START_CURSOR_NUMBER));
+  const records: LogRecord[] = [];
+  for (;;) {
+    for (const record of page.records) if (await isValid(call, record)) records.push(record);
+    call.signal.throwIfAborted();
+    const { older } = page;
+    if (older === undefined || records.length === limit) return { records, older, cursor };
+    page = await load(older, limit - records.length);
   }
 }

@@ -1,7 +1,9 @@
 import { topicOfName } from "../../base/partitions.ts";
+import { LogError } from "../log-error.ts";
 import type { LogRecord } from "../types.ts";
 import type { History, KeyState, Source } from "./key-reads.ts";
 import { ReadSet } from "./read-set.ts";
+import type { Expectation } from "./request.ts";
 
 /** The reads of a test job, which find the records that `recordsOf` returns for a topic, and no others. */
 export function readsOfGiven(recordsOf: (topic: string) => Promise<LogRecord[]>): ReadSet {
@@ -22,4 +24,20 @@ export function readsOfGiven(recordsOf: (topic: string) => Promise<LogRecord[]>)
   const readStates = (source: Source, keys: readonly Uint8Array[]) =>
     Promise.all(keys.map(async (key) => (await readHistory(source, key, 0)).state));
   return new ReadSet({ readHistory, readStates });
+}
+
+/** Checks an expectation of a test job, as the server would at the commit. @throws {LogError} OFFSET_MISMATCH */
+export function checkExpected({ topic, key, lastOffset }: Expectation, last?: LogRecord): void {
+  if (lastOffset === null ? (last?.isDeletion ?? true) : lastOffset === last?.offset) return;
+  const describe = (offset: number | null | undefined) =>
+    typeof offset === "number" ? `a last record at offset ${offset}` : "no record";
+  const shown = JSON.stringify(new TextDecoder().decode(key));
+  throw new LogError(
+    `Cannot commit the transaction: key ${shown} of topic "${topic}" has ${describe(last?.offset)}, but ${describe(lastOffset)} was expected`,
+    {
+      code: "failed_precondition",
+      reason: "OFFSET_MISMATCH",
+      metadata: { topic, ...(last && { lastOffset: `${last.offset}` }) },
+    },
+  );
 }

@@ -1,4 +1,6 @@
-import { partitionName, topicOfName } from "../../base/partitions.ts";
+import { forEachOf } from "../../base/for-each.ts";
+import { allPartitions, topicOfName } from "../../base/partitions.ts";
+import { CALLS_AT_ONCE, layoutOf } from "../../client-core/partition-layout.ts";
 import { LogError } from "../log-error.ts";
 import type { Session } from "../session.ts";
 import type { LogRecord } from "../types.ts";
@@ -53,37 +55,17 @@ export class ReadSet {
     } catch (thrown) {
       const isRequired = (thrown as LogError)?.reason === "PARTITION_REQUIRED";
       if (!isRequired || source.partition !== undefined) throw thrown;
-      const states = (await this.#read(source, [key])).get(key) ?? [];
+      const partitions = allPartitions(layoutOf((thrown as LogError).metadata).partitionCount);
+      const found = await forEachOf(partitions, CALLS_AT_ONCE, (partition) =>
+        this.#read({ ...source, partition }, [key]),
+      );
+      const states = found.flatMap((one) => one.get(key) ?? []);
       const last = soleRecordOf(states);
       if (last) return await this.history({ ...source, partition: last.partition }, key, from);
       // These reads fail if a partition may have lost the whole history.
       for (const { name } of states) await this.history({ ...source, name }, key, 0);
       return [];
     }
-  }
-
-  /** @param offset null if the key must have no record, or be deleted @throws {LogError} OFFSET_MISMATCH */
-  async expect(source: Source, key: Uint8Array, offset: number | null): Promise<void> {
-    const topic = topicOfName(source.name);
-    const known = this.#statesOf(topic, key.join());
-    const { partition } = source;
-    const name = partition === undefined ? source.name : partitionName(topic, partition);
-    const isKnown = known.length === 1 && known[0]?.last !== undefined;
-    const isSame = name === known[0]?.name || (name === topic && !known[0]?.isNamed);
-    const last = soleRecordOf(
-      isKnown && isSame ? known : ((await this.#read(source, [key])).get(key) ?? []),
-    );
-    if (offset === null ? (last?.isDeletion ?? true) : offset === last?.offset) return;
-    const describe = (one: number | null | undefined) =>
-      typeof one === "number" ? `a last record at offset ${one}` : "no record";
-    throw new LogError(
-      `Cannot commit the transaction: key ${shown(key)} of topic "${topic}" has ${describe(last?.offset)}, but ${describe(offset)} was expected`,
-      {
-        code: "failed_precondition",
-        reason: "OFFSET_MISMATCH",
-        metadata: { topic, ...(last && { lastOffset: `${last.offset}` }) },
-      },
-    );
   }
 
   /** Reads the keys again, and moves their conditions to the end of their partitions. @returns false if one has changed */

@@ -1,10 +1,11 @@
 /** Encodes the request of TransactionService.Commit, and decodes its response. */
 import { ByteWriter } from "../../base/bytes.ts";
 import { randomId } from "../../client-core/random.ts";
-import { contentsOf, encodePacked, FieldCursor, numberIn } from "../../client-core/wire.ts";
+import { contentsOf, encodePacked, numberIn, optionalNumberIn } from "../../client-core/wire.ts";
 import {
   COMMIT_REQUEST_APPENDS_TAG,
   COMMIT_REQUEST_CONDITIONS_TAG,
+  COMMIT_REQUEST_EXPECTATIONS_TAG,
   COMMIT_REQUEST_ID_TAG,
   COMMIT_REQUEST_SETTLEMENT_TAG,
   COMMIT_REQUEST_SKIP_DUPLICATES_TAG,
@@ -12,10 +13,14 @@ import {
   COMMITTED_RECORD_DUPLICATE_TAG,
   COMMITTED_RECORD_OFFSET_TAG,
   COMMITTED_RECORD_PARTITION_TAG,
+  EXPECTED_KEY_KEY_TAG,
+  EXPECTED_KEY_LAST_OFFSET_TAG,
   KEY_CONDITION_KEYS_TAG,
   KEY_CONDITION_TOPIC_ID_TAG,
   KEY_CONDITION_TOPIC_TAG,
   KEY_CONDITION_UNCHANGED_SINCE_TAG,
+  KEY_EXPECTATION_KEYS_TAG,
+  KEY_EXPECTATION_TOPIC_TAG,
   RECORD_OPTIONS_ID_TAG,
   RECORD_OPTIONS_INDEX_TAG,
   SETTLED_DELIVERY_DELIVERY_ID_TAG,
@@ -50,6 +55,16 @@ export interface Condition {
   readonly key: Uint8Array;
 }
 
+/** The expected version of a key. */
+export interface Expectation {
+  readonly topic: string;
+  /** The topic, or the partition that the caller has chosen. */
+  name: string;
+  readonly key: Uint8Array;
+  /** Null if the key must have no record, or be deleted. */
+  readonly lastOffset: number | null;
+}
+
 export interface Settlement {
   /** The topic or partition. */
   readonly name: string;
@@ -63,6 +78,7 @@ export interface Settlement {
 export interface CommitRequest {
   readonly outputs: readonly Output[];
   readonly conditions: readonly Condition[];
+  readonly expectations: readonly Expectation[];
   readonly settlement?: Settlement | undefined;
   readonly skipsDuplicates?: boolean;
 }
@@ -84,10 +100,7 @@ export function decodeResults(
 }
 
 function decodeResult(item: Uint8Array): Staged {
-  let partition: number | undefined;
-  const field = new FieldCursor();
-  for (field.reset(item); field.next();)
-    if (field.tag === COMMITTED_RECORD_PARTITION_TAG) partition = field.safeInteger();
+  const partition = optionalNumberIn(item, COMMITTED_RECORD_PARTITION_TAG);
   const isDuplicate = numberIn(item, COMMITTED_RECORD_DUPLICATE_TAG) === 1;
   return { offset: numberIn(item, COMMITTED_RECORD_OFFSET_TAG), partition, isDuplicate };
 }
@@ -96,6 +109,7 @@ function decodeResult(item: Uint8Array): Staged {
 export function encodeCommit({
   outputs,
   conditions,
+  expectations,
   settlement,
   skipsDuplicates,
 }: CommitRequest): Uint8Array {
@@ -106,7 +120,20 @@ export function encodeCommit({
     request.u8(COMMIT_REQUEST_APPENDS_TAG).sized(encodeAppend(item));
   for (const item of encodeConditions(conditions))
     request.u8(COMMIT_REQUEST_CONDITIONS_TAG).sized(item.bytes);
+  for (const name of new Set(expectations.map((one) => one.name)))
+    request.u8(COMMIT_REQUEST_EXPECTATIONS_TAG).sized(encodeExpectations(name, expectations));
   return request.finish();
+}
+
+/** Encodes those of one topic or partition. */
+function encodeExpectations(name: string, expectations: readonly Expectation[]): Uint8Array {
+  const item = new ByteWriter().u8(KEY_EXPECTATION_TOPIC_TAG).text(name);
+  for (const { key, lastOffset } of expectations.filter((one) => one.name === name)) {
+    const expected = new ByteWriter().u8(EXPECTED_KEY_KEY_TAG).sized(key);
+    if (lastOffset !== null) expected.u8(EXPECTED_KEY_LAST_OFFSET_TAG).varint(lastOffset);
+    item.u8(KEY_EXPECTATION_KEYS_TAG).sized(expected.bytes);
+  }
+  return item.bytes;
 }
 
 interface AppendItem {

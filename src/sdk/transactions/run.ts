@@ -29,7 +29,7 @@ export async function run(
     try {
       result = await work(staging);
       staging.end();
-      await staging.prepare();
+      await staging.outputs();
     } catch (thrown) {
       staging.end();
       const error = await staging.checkReads(signal, timeout);

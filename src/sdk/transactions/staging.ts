@@ -32,7 +32,15 @@ import {
 import { commit, conflictBackoff, isConflict } from "./commit.ts";
 import { readHistory, type Source } from "./key-reads.ts";
 import { ReadSet } from "./read-set.ts";
-import { decodeResults, idOf, mayOverlap, type Output, type Settlement } from "./request.ts";
+import {
+  type CommitRequest,
+  decodeResults,
+  type Expectation,
+  idOf,
+  mayOverlap,
+  type Output,
+  type Settlement,
+} from "./request.ts";
 
 const KEYS_MAX = 1_000;
 
@@ -53,7 +61,7 @@ export class Staging implements Transaction {
   readonly #log: Session | undefined;
   readonly #signal: () => AbortSignal;
   readonly #outputs: StagedOutput[] = [];
-  readonly #expectations: (() => Promise<void>)[] = [];
+  readonly #expectations: (Expectation & { readonly log: Session })[] = [];
   #reads: ReadSet | undefined;
   #skipsDuplicates = false;
   #isEnded = false;
@@ -143,13 +151,12 @@ export class Staging implements Transaction {
   }
 
   expect(handle: Handle, options: ExpectedKey): void {
-    const { log } = this.#resolve(handle, options, { key: 1, lastOffset: 1 });
+    const { log, topic, name } = this.#resolve(handle, options, { key: 1, lastOffset: 1 });
     const key = Uint8Array.from(toKey(options.key));
     const { lastOffset } = options;
     if (lastOffset !== null && !(Number.isSafeInteger(lastOffset) && lastOffset >= 0))
       throw invalid(lastOffset, "lastOffset", "an offset, or null for a key without a record");
-    const source = this.#source(log, handle, options);
-    this.#expectations.push(() => this.#readSet().expect(source, key, lastOffset));
+    this.#expectations.push({ log, topic, name, key, lastOffset });
   }
 
   skipDuplicates(): void {
@@ -157,10 +164,12 @@ export class Staging implements Transaction {
     this.#skipsDuplicates = true;
   }
 
-  /** Completes the work of a handler or function that has returned. @throws the error of an output or an expectation */
-  async prepare(): Promise<void> {
-    await this.outputs();
-    for (const check of this.#expectations) await check();
+  /** For a test job, which has no commit: each expectation, with the last record of its key. */
+  async *expected(): AsyncGenerator<[Expectation, LogRecord | undefined]> {
+    for (const one of this.#expectations) {
+      const source = { log: one.log, name: one.name, signal: this.#signal() };
+      yield [one, (await this.#readSet().latest(source, [one.key]))[0]];
+    }
   }
 
   /** What has been staged so far. @throws the first error of middleware or a schema */
@@ -194,26 +203,27 @@ export class Staging implements Transaction {
     settlement?: Settlement,
     timeout?: ConflictTimeout,
   ): Promise<void> {
-    const outputs = this.#outputs;
+    const [outputs, expectations] = [this.#outputs, this.#expectations];
     const snapshotCount = this.#reads?.snapshotCount ?? 0;
     // A single read is linearizable, and checking it would need more than a grant on its keys.
-    if (outputs.length === 0 && settlement === undefined && snapshotCount < 2) return;
+    if (outputs.length + expectations.length === 0 && !settlement && snapshotCount < 2) return;
     // The server sends a tombstone to every partition that may have its key.
     for (const output of outputs.filter((one) => one.name === one.topic && !one.isDeletion))
       output.name = this.#reads?.homeOf(output.topic, output.key) ?? output.name;
     let response: Uint8Array;
     try {
-      response = await this.#send(outputs, signal, settlement, timeout);
+      response = await this.#send({ outputs, expectations, settlement }, signal, timeout);
     } catch (thrown) {
       const { reason, mayBeDone, metadata } = thrown as LogError;
       if (reason !== "TOPIC_NOT_FOUND" || mayBeDone) throw thrown;
       // A topic with one partition has no `NAME~0`, so the request is repeated with `NAME`.
       const first = partitionName(topicOfName(metadata["topic"] ?? ""), 0);
-      const misnamed = outputs.filter(
-        ({ name, topic, key }) => name === first && this.#reads?.homeOf(topic, key) !== first,
-      );
+      const misnamed = [
+        ...outputs.filter((one) => this.#reads?.homeOf(one.topic, one.key) !== first),
+        ...expectations,
+      ].filter(({ name }) => name === first);
       if (first !== metadata["topic"] || misnamed.length === 0) throw thrown;
-      for (const output of misnamed) output.name = output.topic;
+      for (const one of misnamed) one.name = one.topic;
       return await this.commit(signal, settlement, timeout);
     }
     const results = decodeResults(response, outputs);
@@ -227,7 +237,7 @@ export class Staging implements Transaction {
    */
   async checkReads(signal: AbortSignal, timeout?: ConflictTimeout): Promise<LogError | undefined> {
     if (this.#reads?.outage || !this.#reads?.snapshotCount) return this.#reads?.outage;
-    return await this.#send([], signal, undefined, timeout).then(
+    return await this.#send({ outputs: [], expectations: [] }, signal, timeout).then(
       () => undefined,
       (error: LogError) =>
         isConflict(error) || error.isRetryable || signal.aborted ? error : undefined,
@@ -236,9 +246,8 @@ export class Staging implements Transaction {
 
   /** Renews the conditions whenever the records of other keys have made one expire. @returns the response */
   async #send(
-    outputs: readonly Output[],
+    request: Omit<CommitRequest, "conditions">,
     signal: AbortSignal | undefined,
-    settlement: Settlement | undefined,
     given: ConflictTimeout | undefined,
   ): Promise<Uint8Array> {
     const [log, reads, skipsDuplicates] = [
@@ -252,7 +261,7 @@ export class Staging implements Transaction {
     for (;;) {
       const conditions = reads?.conditions ?? [];
       try {
-        return await commit(log, { outputs, conditions, settlement, skipsDuplicates }, signal);
+        return await commit(log, { ...request, conditions, skipsDuplicates }, signal);
       } catch (thrown) {
         const error = thrown as LogError;
         if (!reads || !isConflict(error) || error.reason !== "CONDITION_EXPIRED") throw error;
@@ -264,10 +273,14 @@ export class Staging implements Transaction {
     }
   }
 
-  /** Finds the records of a commit whose response was lost. Those of a key that was read are its first after that read. */
+  /** Finds the records of a commit whose response was lost. Those of a key are its first after the version that was read or expected. */
   async #findResults(signal: AbortSignal | undefined): Promise<void> {
     const log = this.#log as Session;
-    for (const { name, key, since } of this.#reads?.conditions ?? []) {
+    const expected = this.#expectations.map((one) => ({
+      ...one,
+      since: (one.lastOffset ?? -1) + 1,
+    }));
+    for (const { name, key, since } of [...expected, ...(this.#reads?.conditions ?? [])]) {
       const text = key.join();
       const own = this.#outputs.filter(
         (one) => one.key === text && mayOverlap(one, topicOfName(name), name),
@@ -276,7 +289,10 @@ export class Staging implements Transaction {
       const source = { log, name, signal: signal ?? log.closing };
       // The commit has succeeded, so a failure only leaves the positions unknown.
       const history = await readHistory(source, key, since).catch(() => undefined);
-      const records = history?.records.slice(0, own.length) ?? [];
+      const all = history?.records ?? [];
+      // A key that was expected to be absent may begin with its tombstone. After any other, its first record is unknown.
+      const lastDeletion = since === 0 ? all.findLastIndex(({ isDeletion }) => isDeletion) : -1;
+      const records = lastDeletion > 0 ? [] : all.slice(lastDeletion + 1).slice(0, own.length);
       const isOwn = (one: Output, at: number) =>
         records[at]?.id === idOf(one) &&
         records[at]?.value.join() === stagedRecord(one).value.join();

@@ -151,18 +151,17 @@ export class Appender {
         this.#draining.delete(queue);
     }
     async #send(queue, records, endMs) {
-        const { topicId, partitionCount } = queue.layout;
+        const { topicId, partitionCount, isByKey } = queue.layout;
         try {
-            if (!queue.layout.isByKey)
-                await this.#layouts?.copyTombstones(queue, records);
             const encode = (some) => {
                 const parts = some.map(({ bytes }) => bytes);
                 if (this.#extras)
                     parts.push(this.#extras.optionFields(some));
                 return concat(parts);
             };
+            const copiesTombstones = !isByKey && records[0]?.partition === undefined;
             // The ID keeps the batch out of a later topic of this name, whose partitions may have other keys.
-            const conditions = { topicId, nextOffset: records[0]?.nextOffset };
+            const conditions = { topicId, nextOffset: records[0]?.nextOffset, copiesTombstones };
             const calls = this.sender.calls;
             const batch = await (calls.sendGrowing?.(queue, encode, conditions, endMs) ??
                 queue.sender.send(encode(records), conditions, endMs));

@@ -11,7 +11,6 @@ import { inPartition } from "../partition-errors.js";
 import { withRetries } from "../transport/retry.js";
 import { BatchSender } from "./batch-sender.js";
 import { placeOf, refusalOf } from "./placement.js";
-import { TombstoneCopies } from "./tombstone-copies.js";
 export * as extras from "./extras.js";
 /** The wait for a server that still reports the layout that another one has refused. */
 const OUTDATED_MS = 100;
@@ -25,7 +24,6 @@ export class Layouts {
     #appender;
     #chooser;
     #clock;
-    #copies;
     /** Retries have their own limit, so that they do not delay first attempts. */
     #limits = { first: new CallLimit(), retries: new CallLimit() };
     #finding;
@@ -34,7 +32,6 @@ export class Layouts {
         this.#appender = appender;
         const { clock, random } = appender.sender.calls;
         this.#clock = clock;
-        this.#copies = new TombstoneCopies(appender.sender);
         this.#chooser = new PartitionChooser(appender.router, random.safeInteger());
     }
     /** @throws {LogError} */
@@ -71,11 +68,6 @@ export class Layouts {
             this.#retest(queue);
         for (const queue of ready)
             this.#appender.drain(queue);
-    }
-    /** See {@link TombstoneCopies.append}. */
-    copyTombstones({ layout, partition }, records) {
-        const unplaced = records.filter((one) => one.partition === undefined);
-        return this.#copies.append(layout, partition, unplaced);
     }
     /** Adds the partition to an error, if the topic has several. */
     named(error, { layout, partition }) {

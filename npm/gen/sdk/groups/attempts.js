@@ -242,7 +242,7 @@ export class Attempts {
             await Promise.resolve().then(start);
             transaction.end();
             if (transaction.isUsed)
-                await transaction.prepare();
+                await transaction.outputs();
         }
         catch (thrown) {
             transaction.end();

@@ -1,53 +1,23 @@
 // Generated from src/sdk/keys/keys.ts by "npm run generate -- code". Do not edit.
 import { concat } from "../../base/bytes.js";
 import { checkKnown, wrongKind } from "../../base/option-names.js";
-import { partitionName, topicOfName } from "../../base/partitions.js";
+import { topicOfName } from "../../base/partitions.js";
 import { FAILED_CONDITIONS } from "../../client-core/append/producer-state.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
 import { encodeOptions, NOTHING_APPENDED, optionFields, withBatch, } from "../append/record-options.js";
-import { toCount } from "../input.js";
 import { partitionRequired } from "../partition-errors.js";
 import { readLatest } from "../read/read-latest.js";
 import { CALL_OPTIONS, EACH_RECORD_ADVICE, inMiddleware, } from "../session.js";
 import { addData, checked } from "../values/schema.js";
 import { encodeParts, partsOf } from "../values/values.js";
 import { ConflictTimeout } from "./conflict-timeout.js";
-const loadPartitions = () => import("./partitioned-keys.js");
 /** @throws {LogError} @throws {SchemaError} */
-export async function latest(call, keys) {
-    checkKnown(call.options, CALL_OPTIONS);
-    const records = await readSnapshot(call, keys).then((found) => found.records, async (error) => {
-        if (error?.reason === "KEYS_SPAN_PARTITIONS")
-            return await (await loadPartitions()).readEach(call.sender, keys, call.signal, error);
-        if (error?.reason !== "PARTITION_REQUIRED")
-            throw error;
-        return await (await loadPartitions()).searchAll(call.sender, keys, call.signal, error);
-    });
-    await checkRecords(call.schema, records);
+export async function latest({ sender, schema, options, signal }, keys) {
+    checkKnown(options, CALL_OPTIONS);
+    const lookUp = { name: sender.topic.name, partition: options.partition, signal };
+    const records = (await readLatest(sender, lookUp, keys)).map(({ record }) => record);
+    await checkRecords(schema, records);
     return records;
-}
-/** Reads the partition that the caller has named, or else the one that the server selects by the keys. */
-export async function readSnapshot({ sender, options: { partition }, signal }, keys) {
-    const { name } = sender.topic;
-    if (partition !== undefined) {
-        const where = { name: partitionName(name, toCount(partition, "partition")), topicId: 0 };
-        try {
-            return await readLatest(sender, keys, signal, where);
-        }
-        catch (thrown) {
-            // The only partition of a topic has the topic's own name.
-            if (partition > 0 || thrown?.reason !== "TOPIC_NOT_FOUND")
-                throw thrown;
-        }
-    }
-    try {
-        return await readLatest(sender, keys, signal);
-    }
-    catch (thrown) {
-        if (thrown?.reason !== "WRONG_PARTITION")
-            throw thrown;
-        throw (await loadPartitions()).spanError(name, keys, thrown);
-    }
 }
 /** @throws {SchemaError} */
 export async function checkRecords(schema, records) {
@@ -77,14 +47,17 @@ async function decideAndAppend(call, keys, decide, change) {
     if (keys.length === 0)
         throw new TypeError("Cannot run transact: expected at least one key");
     const timeout = new ConflictTimeout(sender.calls.clock, sender.timeoutMs);
+    const lookUp = { name, partition: options.partition, signal, onePartition: true };
     for (;;) {
-        const found = await readSnapshot(call, keys).catch((error) => {
+        const found = await readLatest(sender, lookUp, keys).catch((error) => {
             if (error?.reason !== "PARTITION_REQUIRED")
                 throw error;
             const advice = "its clients choose the partition of a key, so pass the option partition";
             throw partitionRequired(name, layoutOf(error.metadata), "run transact", advice);
         });
-        const { records, readOffset: since = 0, topicId, partition } = found;
+        const records = found.map(({ record }) => record);
+        const snapshot = found[0]?.snapshots[0];
+        const { readOffset: since, topicId, partition } = snapshot;
         await checkRecords(schema, records);
         const decided = (await decide(records)) ?? [];
         if (!Array.isArray(decided))
@@ -102,7 +75,7 @@ async function decideAndAppend(call, keys, decide, change) {
         const isNamed = options.partition !== undefined;
         const target = partition === undefined || topicOfName(name) !== name
             ? sender
-            : await (await loadPartitions()).senderFor(call.appender, found, keys, encoded, isNamed);
+            : await (await import("./partition-sender.js")).senderFor(call.appender, snapshot, keys, encoded, isNamed);
         try {
             const appended = await target.send(batch, { unchanged: { keys, since }, topicId });
             const result = withBatch(NOTHING_APPENDED, appended, encoded.length);

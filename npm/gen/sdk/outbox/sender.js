@@ -1,12 +1,10 @@
 // Generated from src/sdk/outbox/sender.ts by "npm run generate -- code". Do not edit.
 import { Backoff } from "../../base/backoff.js";
 import { concat } from "../../base/bytes.js";
-import { parsePartitionName } from "../../base/partitions.js";
 import { formatCursor } from "../../client-core/cursor.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
 import { BatchSender } from "../append/batch-sender.js";
 import { encodeOptions, optionFields } from "../append/record-options.js";
-import { TombstoneCopies } from "../append/tombstone-copies.js";
 import { LogError } from "../log-error.js";
 import { report } from "../logging.js";
 import { bytesOf, encodeParts, fieldsAfterValue, optionsOf, partsOf } from "../values/values.js";
@@ -104,18 +102,6 @@ export function startSending(log, store, page, onRefused, open = (name, id) => n
             await store.sent({ topic: batch.topic, numbers }, end);
         return end !== undefined;
     };
-    /** @param batch of one partition of a topic that is partitioned by client */
-    const copyTombstones = async ({ numbers, records, topic }, layout) => {
-        const own = parsePartitionName(topic);
-        if (own === undefined)
-            return;
-        const encoded = records.map((record, at) => ({
-            bytes: encodeKept(record, idOf(numbers[at] ?? 0)),
-            options: record.options,
-        }));
-        const reader = { calls: log.calls, timeoutMs: log.timeoutMs, topic: { name: own.topic } };
-        await new TombstoneCopies(reader).append(layout, own.partition, encoded);
-    };
     /** @param batch the first records of `oldest` that belong to one partition @returns how long to wait */
     const send = async (batch, oldest, layout) => {
         const { topicId = 0, isByKey = true } = layout ?? {};
@@ -132,12 +118,10 @@ export function startSending(log, store, page, onRefused, open = (name, id) => n
             backoff.reset();
             return 0;
         }
-        if (layout?.isByKey === false)
-            await copyTombstones(batch, layout);
         if (!(await store.setUnsure(page, batch)))
             return LEASE_POLL_MS;
         const { firstOffset } = await sender
-            .send(encode(batch), { topicId })
+            .send(encode(batch), { topicId, copiesTombstones: !isByKey })
             .catch(async (error) => {
             if (!error.mayBeDone)
                 await store.setUnsure(page, undefined);

@@ -3,7 +3,7 @@
 import { READ_OPTIONS } from "../arguments.js";
 import { checkKnown } from "../input.js";
 import { readMessages } from "./messages.js";
-import { isValid } from "./newest-first.js";
+import { isValid } from "./pages.js";
 const RECORDS_MAX = 1_000;
 const { onCaughtUp: _, ...BATCH_OPTIONS } = READ_OPTIONS;
 /** @throws {LogError} @throws {SchemaError} @throws {TypeError} */

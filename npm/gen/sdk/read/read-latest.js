@@ -2,85 +2,91 @@
 import { ByteWriter } from "../../base/bytes.js";
 import { partitionName, topicOfName } from "../../base/partitions.js";
 import { ConsumedRecord } from "../../client-core/consumed-record.js";
-import { FieldCursor } from "../../client-core/wire.js";
+import { contentsOf, decodePacked, numberIn, optionalNumberIn } from "../../client-core/wire.js";
 import { LogError } from "../log-error.js";
 import { Received } from "../values/values.js";
+import { openNamed } from "./named-partition.js";
 import { retrier } from "./retrier.js";
 /** Of one call. */
 const KEYS_MAX = 1_000;
-/** @param where the topic or partition, if it is not that of the sender @throws {LogError} */
-export async function readLatest(sender, keys, signal, { name, topicId } = { name: sender.topic.name, topicId: 0 }) {
-    const { calls } = sender;
-    const latest = {
-        records: [],
-        timesUs: [],
-        readOffset: undefined,
-        topicId,
-        partition: undefined,
-    };
-    const retry = retrier(sender, signal);
-    while (latest.records.length < keys.length) {
-        const request = encodeRequest(name, keys, latest);
-        try {
-            await retry(async () => addAnswer(latest, await calls.call("LogService/GetLatest", request, signal)));
+/** @returns an item for each key @throws {LogError} */
+export function readLatest(caller, { name: topic, partition, signal, onePartition }, keys) {
+    const retry = retrier(caller, signal);
+    return openNamed(topic, partition, async (name) => {
+        let found = [];
+        /** Later calls read the same snapshot, if the first one has read only one. */
+        let snapshot;
+        while (found.length < keys.length) {
+            const some = keys.slice(found.length, found.length + KEYS_MAX);
+            const request = encodeRequest(name, some, snapshot, onePartition);
+            try {
+                const response = await retry(() => caller.calls.call("LogService/GetLatest", request, signal));
+                const { items, only } = decodeResponse(response);
+                if (found.length === 0)
+                    snapshot = only;
+                found.push(...items);
+            }
+            catch (thrown) {
+                const reason = snapshot && thrown?.reason;
+                // A deletion, compaction or retention has passed the snapshot.
+                if (reason === "OFFSET_OUT_OF_RANGE")
+                    found = [];
+                else if (reason !== "WRONG_PARTITION" || onePartition)
+                    throw thrown;
+                snapshot = undefined;
+            }
         }
-        catch (thrown) {
-            const isOutdated = thrown instanceof LogError && thrown.reason === "OFFSET_OUT_OF_RANGE";
-            if (!isOutdated || latest.readOffset === undefined)
-                throw thrown;
-            // A deletion, compaction or retention has passed the snapshot.
-            Object.assign(latest, { records: [], timesUs: [], readOffset: undefined });
-        }
-    }
-    return latest;
+        return found;
+    });
 }
-function encodeRequest(topic, keys, { records, readOffset, topicId, partition }) {
+function encodeRequest(topic, keys, snapshot, onePartition) {
+    const partition = snapshot?.partition;
     const name = partition === undefined ? topic : partitionName(topicOfName(topic), partition);
     const request = new ByteWriter().u8(/* GET_LATEST_REQUEST_TOPIC_TAG */ 0x0a).text(name);
-    const first = records.length;
-    for (const key of keys.slice(first, first + KEYS_MAX))
+    for (const key of keys)
         request.u8(/* GET_LATEST_REQUEST_KEYS_TAG */ 0x12).sized(key);
-    if (readOffset !== undefined)
-        request.u8(/* GET_LATEST_REQUEST_READ_OFFSET_TAG */ 0x18).varint(readOffset);
-    if (topicId !== 0)
-        request.u8(/* GET_LATEST_REQUEST_TOPIC_ID_TAG */ 0x30).varint(topicId);
+    if (onePartition)
+        request.varint(/* GET_LATEST_REQUEST_ONE_PARTITION_NUMBER */ 20 * 8).u8(1);
+    if (snapshot !== undefined) {
+        request.u8(/* GET_LATEST_REQUEST_READ_OFFSET_TAG */ 0x18).varint(snapshot.readOffset);
+        request.u8(/* GET_LATEST_REQUEST_TOPIC_ID_TAG */ 0x30).varint(snapshot.topicId);
+    }
     return request.finish();
 }
-/** An answer has as many results as fit. */
-function addAnswer(latest, answer) {
-    const found = [];
-    const field = new FieldCursor();
-    field.reset(answer);
-    while (field.next()) {
-        if (field.tag === /* GET_LATEST_RESPONSE_RESULTS_TAG */ 0x0a)
-            found.push(recordIn(answer, field));
-        else if (field.tag === /* GET_LATEST_RESPONSE_PARTITION_TAG */ 0x70)
-            latest.partition = field.safeInteger();
-        else if (field.tag === /* GET_LATEST_RESPONSE_READ_OFFSET_TAG */ 0x10)
-            latest.readOffset = field.safeInteger();
-        else if (field.tag === /* GET_LATEST_RESPONSE_TOPIC_ID_TAG */ 0x20)
-            latest.topicId = field.safeInteger();
+/** A response has as many results as fit. @returns those, and the snapshot if there is only one */
+function decodeResponse(response) {
+    const several = contentsOf(response, /* GET_LATEST_RESPONSE_SNAPSHOTS_TAG */ 0x7a);
+    const only = several.length > 0
+        ? undefined
+        : {
+            partition: optionalNumberIn(response, /* GET_LATEST_RESPONSE_PARTITION_TAG */ 0x70),
+            topicId: numberIn(response, /* GET_LATEST_RESPONSE_TOPIC_ID_TAG */ 0x20),
+            readOffset: numberIn(response, /* GET_LATEST_RESPONSE_READ_OFFSET_TAG */ 0x10),
+        };
+    const ofAll = only ? [only] : [];
+    const decoded = new ConsumedRecord();
+    const items = contentsOf(response, /* GET_LATEST_RESPONSE_RESULTS_TAG */ 0x0a).map((result) => {
+        const [bytes] = contentsOf(result, /* LATEST_RECORD_RECORD_TAG */ 0x0a);
+        if (bytes)
+            decoded.decode(bytes, 0, bytes.length);
+        const record = bytes && new Received(decoded, decoded.partition ?? only?.partition);
+        return { record, snapshots: ofAll };
+    });
+    for (const message of several) {
+        const snapshot = {
+            partition: numberIn(message, /* PARTITION_SNAPSHOT_PARTITION_TAG */ 0x08),
+            topicId: numberIn(message, /* PARTITION_SNAPSHOT_TOPIC_ID_TAG */ 0x10),
+            readOffset: numberIn(message, /* PARTITION_SNAPSHOT_READ_OFFSET_TAG */ 0x18),
+        };
+        const numbers = contentsOf(message, /* PARTITION_SNAPSHOT_KEY_NUMBERS_TAG */ 0x22).flatMap(decodePacked);
+        if (numbers.length === 0)
+            ofAll.push(snapshot);
+        for (const item of numbers.flatMap((at) => items[at] ?? []))
+            item.snapshots = [snapshot];
     }
-    for (const record of found) {
-        latest.records.push(record && new Received(record, latest.partition));
-        latest.timesUs.push(record?.appendTimeUs ?? 0);
-    }
-    latest.readOffset ??= 0;
-    if (found.length > 0)
-        return;
+    if (items.length > 0)
+        return { items, only };
     throw new LogError("Cannot read the latest records: the response has no results", {
         code: "internal",
     });
-}
-function recordIn(answer, { start, end }) {
-    const field = new FieldCursor();
-    field.reset(answer, start, end);
-    while (field.next()) {
-        if (field.tag !== /* LATEST_RECORD_RECORD_TAG */ 0x0a)
-            continue;
-        const record = new ConsumedRecord();
-        record.decode(answer, field.start, field.end);
-        return record;
-    }
-    return undefined;
 }

@@ -1,5 +1,7 @@
 // Generated from src/sdk/transactions/read-set.ts by "npm run generate -- code". Do not edit.
-import { partitionName, topicOfName } from "../../base/partitions.js";
+import { forEachOf } from "../../base/for-each.js";
+import { allPartitions, topicOfName } from "../../base/partitions.js";
+import { CALLS_AT_ONCE, layoutOf } from "../../client-core/partition-layout.js";
 import { LogError } from "../log-error.js";
 import { readHistory, readStates } from "./key-reads.js";
 const OF_SERVER = { readHistory, readStates };
@@ -44,7 +46,9 @@ export class ReadSet {
             const isRequired = thrown?.reason === "PARTITION_REQUIRED";
             if (!isRequired || source.partition !== undefined)
                 throw thrown;
-            const states = (await this.#read(source, [key])).get(key) ?? [];
+            const partitions = allPartitions(layoutOf(thrown.metadata).partitionCount);
+            const found = await forEachOf(partitions, CALLS_AT_ONCE, (partition) => this.#read({ ...source, partition }, [key]));
+            const states = found.flatMap((one) => one.get(key) ?? []);
             const last = soleRecordOf(states);
             if (last)
                 return await this.history({ ...source, partition: last.partition }, key, from);
@@ -53,24 +57,6 @@ export class ReadSet {
                 await this.history({ ...source, name }, key, 0);
             return [];
         }
-    }
-    /** @param offset null if the key must have no record, or be deleted @throws {LogError} OFFSET_MISMATCH */
-    async expect(source, key, offset) {
-        const topic = topicOfName(source.name);
-        const known = this.#statesOf(topic, key.join());
-        const { partition } = source;
-        const name = partition === undefined ? source.name : partitionName(topic, partition);
-        const isKnown = known.length === 1 && known[0]?.last !== undefined;
-        const isSame = name === known[0]?.name || (name === topic && !known[0]?.isNamed);
-        const last = soleRecordOf(isKnown && isSame ? known : ((await this.#read(source, [key])).get(key) ?? []));
-        if (offset === null ? (last?.isDeletion ?? true) : offset === last?.offset)
-            return;
-        const describe = (one) => typeof one === "number" ? `a last record at offset ${one}` : "no record";
-        throw new LogError(`Cannot commit the transaction: key ${shown(key)} of topic "${topic}" has ${describe(last?.offset)}, but ${describe(offset)} was expected`, {
-            code: "failed_precondition",
-            reason: "OFFSET_MISMATCH",
-            metadata: { topic, ...(last && { lastOffset: `${last.offset}` }) },
-        });
     }
     /** Reads the keys again, and moves their conditions to the end of their partitions. @returns false if one has changed */
     async renew(log, signal) {

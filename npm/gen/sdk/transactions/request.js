@@ -2,7 +2,7 @@
 /** Encodes the request of TransactionService.Commit, and decodes its response. */
 import { ByteWriter } from "../../base/bytes.js";
 import { randomId } from "../../client-core/random.js";
-import { contentsOf, encodePacked, FieldCursor, numberIn } from "../../client-core/wire.js";
+import { contentsOf, encodePacked, numberIn, optionalNumberIn } from "../../client-core/wire.js";
 export function idOf({ options }) {
     const [id] = options ? contentsOf(options, /* RECORD_OPTIONS_ID_TAG */ 0x12) : [];
     return id && new TextDecoder("utf-8", { ignoreBOM: true }).decode(id);
@@ -16,16 +16,12 @@ export function decodeResults(response, outputs) {
     return new Map(items.map((item, at) => [sent[at], decodeResult(item)]));
 }
 function decodeResult(item) {
-    let partition;
-    const field = new FieldCursor();
-    for (field.reset(item); field.next();)
-        if (field.tag === /* COMMITTED_RECORD_PARTITION_TAG */ 0x08)
-            partition = field.safeInteger();
+    const partition = optionalNumberIn(item, /* COMMITTED_RECORD_PARTITION_TAG */ 0x08);
     const isDuplicate = numberIn(item, /* COMMITTED_RECORD_DUPLICATE_TAG */ 0x18) === 1;
     return { offset: numberIn(item, /* COMMITTED_RECORD_OFFSET_TAG */ 0x10), partition, isDuplicate };
 }
 /** The request gets a new ID. */
-export function encodeCommit({ outputs, conditions, settlement, skipsDuplicates, }) {
+export function encodeCommit({ outputs, conditions, expectations, settlement, skipsDuplicates, }) {
     const request = new ByteWriter().u8(/* COMMIT_REQUEST_ID_TAG */ 0x0a).text(randomId());
     if (settlement)
         request.u8(/* COMMIT_REQUEST_SETTLEMENT_TAG */ 0x2a).sized(encodeSettlement(settlement));
@@ -35,7 +31,20 @@ export function encodeCommit({ outputs, conditions, settlement, skipsDuplicates,
         request.u8(/* COMMIT_REQUEST_APPENDS_TAG */ 0x1a).sized(encodeAppend(item));
     for (const item of encodeConditions(conditions))
         request.u8(/* COMMIT_REQUEST_CONDITIONS_TAG */ 0x22).sized(item.bytes);
+    for (const name of new Set(expectations.map((one) => one.name)))
+        request.u8(/* COMMIT_REQUEST_EXPECTATIONS_TAG */ 0x42).sized(encodeExpectations(name, expectations));
     return request.finish();
+}
+/** Encodes those of one topic or partition. */
+function encodeExpectations(name, expectations) {
+    const item = new ByteWriter().u8(/* KEY_EXPECTATION_TOPIC_TAG */ 0x0a).text(name);
+    for (const { key, lastOffset } of expectations.filter((one) => one.name === name)) {
+        const expected = new ByteWriter().u8(/* EXPECTED_KEY_KEY_TAG */ 0x0a).sized(key);
+        if (lastOffset !== null)
+            expected.u8(/* EXPECTED_KEY_LAST_OFFSET_TAG */ 0x10).varint(lastOffset);
+        item.u8(/* KEY_EXPECTATION_KEYS_TAG */ 0x1a).sized(expected.bytes);
+    }
+    return item.bytes;
 }
 /** A record joins the last item of its name, unless a later item may have records of the same partition. */
 function itemsOf(outputs) {

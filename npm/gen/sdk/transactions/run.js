@@ -23,7 +23,7 @@ export async function run(log, ...[work, options = {}]) {
         try {
             result = await work(staging);
             staging.end();
-            await staging.prepare();
+            await staging.outputs();
         }
         catch (thrown) {
             staging.end();

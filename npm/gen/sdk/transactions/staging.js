@@ -13,7 +13,7 @@ import { bytesOf, encodeParts, optionsOf, partsOf, RECORD_OPTIONS, Received, } f
 import { commit, conflictBackoff, isConflict } from "./commit.js";
 import { readHistory } from "./key-reads.js";
 import { ReadSet } from "./read-set.js";
-import { decodeResults, idOf, mayOverlap } from "./request.js";
+import { decodeResults, idOf, mayOverlap, } from "./request.js";
 const KEYS_MAX = 1_000;
 /** Collects the outputs and conditions of one run of a handler or function, and commits them. */
 export class Staging {
@@ -98,23 +98,23 @@ export class Staging {
         return records;
     }
     expect(handle, options) {
-        const { log } = this.#resolve(handle, options, { key: 1, lastOffset: 1 });
+        const { log, topic, name } = this.#resolve(handle, options, { key: 1, lastOffset: 1 });
         const key = Uint8Array.from(toKey(options.key));
         const { lastOffset } = options;
         if (lastOffset !== null && !(Number.isSafeInteger(lastOffset) && lastOffset >= 0))
             throw invalid(lastOffset, "lastOffset", "an offset, or null for a key without a record");
-        const source = this.#source(log, handle, options);
-        this.#expectations.push(() => this.#readSet().expect(source, key, lastOffset));
+        this.#expectations.push({ log, topic, name, key, lastOffset });
     }
     skipDuplicates() {
         this.#checkOpen();
         this.#skipsDuplicates = true;
     }
-    /** Completes the work of a handler or function that has returned. @throws the error of an output or an expectation */
-    async prepare() {
-        await this.outputs();
-        for (const check of this.#expectations)
-            await check();
+    /** For a test job, which has no commit: each expectation, with the last record of its key. */
+    async *expected() {
+        for (const one of this.#expectations) {
+            const source = { log: one.log, name: one.name, signal: this.#signal() };
+            yield [one, (await this.#readSet().latest(source, [one.key]))[0]];
+        }
     }
     /** What has been staged so far. @throws the first error of middleware or a schema */
     async outputs() {
@@ -143,17 +143,17 @@ export class Staging {
     }
     /** @throws {LogError} */
     async commit(signal, settlement, timeout) {
-        const outputs = this.#outputs;
+        const [outputs, expectations] = [this.#outputs, this.#expectations];
         const snapshotCount = this.#reads?.snapshotCount ?? 0;
         // A single read is linearizable, and checking it would need more than a grant on its keys.
-        if (outputs.length === 0 && settlement === undefined && snapshotCount < 2)
+        if (outputs.length + expectations.length === 0 && !settlement && snapshotCount < 2)
             return;
         // The server sends a tombstone to every partition that may have its key.
         for (const output of outputs.filter((one) => one.name === one.topic && !one.isDeletion))
             output.name = this.#reads?.homeOf(output.topic, output.key) ?? output.name;
         let response;
         try {
-            response = await this.#send(outputs, signal, settlement, timeout);
+            response = await this.#send({ outputs, expectations, settlement }, signal, timeout);
         }
         catch (thrown) {
             const { reason, mayBeDone, metadata } = thrown;
@@ -161,11 +161,14 @@ export class Staging {
                 throw thrown;
             // A topic with one partition has no `NAME~0`, so the request is repeated with `NAME`.
             const first = partitionName(topicOfName(metadata["topic"] ?? ""), 0);
-            const misnamed = outputs.filter(({ name, topic, key }) => name === first && this.#reads?.homeOf(topic, key) !== first);
+            const misnamed = [
+                ...outputs.filter((one) => this.#reads?.homeOf(one.topic, one.key) !== first),
+                ...expectations,
+            ].filter(({ name }) => name === first);
             if (first !== metadata["topic"] || misnamed.length === 0)
                 throw thrown;
-            for (const output of misnamed)
-                output.name = output.topic;
+            for (const one of misnamed)
+                one.name = one.topic;
             return await this.commit(signal, settlement, timeout);
         }
         const results = decodeResults(response, outputs);
@@ -181,10 +184,10 @@ export class Staging {
     async checkReads(signal, timeout) {
         if (this.#reads?.outage || !this.#reads?.snapshotCount)
             return this.#reads?.outage;
-        return await this.#send([], signal, undefined, timeout).then(() => undefined, (error) => isConflict(error) || error.isRetryable || signal.aborted ? error : undefined);
+        return await this.#send({ outputs: [], expectations: [] }, signal, timeout).then(() => undefined, (error) => isConflict(error) || error.isRetryable || signal.aborted ? error : undefined);
     }
     /** Renews the conditions whenever the records of other keys have made one expire. @returns the response */
-    async #send(outputs, signal, settlement, given) {
+    async #send(request, signal, given) {
         const [log, reads, skipsDuplicates] = [
             this.#log,
             this.#reads,
@@ -196,7 +199,7 @@ export class Staging {
         for (;;) {
             const conditions = reads?.conditions ?? [];
             try {
-                return await commit(log, { outputs, conditions, settlement, skipsDuplicates }, signal);
+                return await commit(log, { ...request, conditions, skipsDuplicates }, signal);
             }
             catch (thrown) {
                 const error = thrown;
@@ -210,10 +213,14 @@ export class Staging {
             }
         }
     }
-    /** Finds the records of a commit whose response was lost. Those of a key that was read are its first after that read. */
+    /** Finds the records of a commit whose response was lost. Those of a key are its first after the version that was read or expected. */
     async #findResults(signal) {
         const log = this.#log;
-        for (const { name, key, since } of this.#reads?.conditions ?? []) {
+        const expected = this.#expectations.map((one) => ({
+            ...one,
+            since: (one.lastOffset ?? -1) + 1,
+        }));
+        for (const { name, key, since } of [...expected, ...(this.#reads?.conditions ?? [])]) {
             const text = key.join();
             const own = this.#outputs.filter((one) => one.key === text && mayOverlap(one, topicOfName(name), name));
             if (own.length === 0)
@@ -221,7 +228,10 @@ export class Staging {
             const source = { log, name, signal: signal ?? log.closing };
             // The commit has succeeded, so a failure only leaves the positions unknown.
             const history = await readHistory(source, key, since).catch(() => undefined);
-            const records = history?.records.slice(0, own.length) ?? [];
+            const all = history?.records ?? [];
+            // A key that was expected to be absent may begin with its tombstone. After any other, its first record is unknown.
+            const lastDeletion = since === 0 ? all.findLastIndex(({ isDeletion }) => isDeletion) : -1;
+            const records = lastDeletion > 0 ? [] : all.slice(lastDeletion + 1).slice(0, own.length);
             const isOwn = (one, at) => records[at]?.id === idOf(one) &&
                 records[at]?.value.join() === stagedRecord(one).value.join();
             if (!own.every(isOwn))

@@ -346,8 +346,15 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
       return positions;
     }
     case "listKeys": {
-      const { omitValues, pageSize: limit, pageToken } = request;
-      const list = await listKeys(topic, { ...selection, omitValues, limit, pageToken });
+      const { omitValues, pageSize: limit, pageToken, order, startAfter } = request;
+      const list = await listKeys(topic, {
+        ...selection,
+        omitValues,
+        limit,
+        pageToken,
+        order,
+        startAfter,
+      });
       const { cursor, nextPageToken } = list;
       if (request.pauses) await ask(emit, { cursor });
       return { count: await emitRecords(list, request, emit), cursor, nextPageToken };

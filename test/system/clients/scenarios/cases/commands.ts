@@ -121,6 +121,23 @@ export const COMMANDS: readonly Scenario[] = [
     ],
   },
   {
+    name: "commands: a repeated command is a duplicate, although its first run has changed the expected key",
+    topic: { partitions: 3 },
+    steps: (
+      [
+        [null, "a1"],
+        [0, "a2"],
+      ] as const
+    ).flatMap(([version, value], offset) => {
+      const command = { ...expect("a", version), ...stageOnce(value) };
+      return [
+        ...commit("first", command, { ok: at(offset) }),
+        ...commit("repeat", command, { ok: { staged: [{ offset, isDuplicate: true }] } }),
+        ...commit("other", { ...command, ...stageOnce(`${value} other`) }, MISMATCH),
+      ];
+    }),
+  },
+  {
     name: "commands: records of other keys do not make the function run again, and do not hide a change",
     topic: WINDOW,
     steps: [

@@ -52,6 +52,19 @@ export const DELETIONS: readonly Scenario[] = [
     ],
   },
   {
+    name: "a deletion cancels the unfinished jobs of its keys, and counts them",
+    topic: { partitions: 3 },
+    group: { skipTombstones: true },
+    steps: [
+      { given: named("ann/a", "ann/a", "ann/b", "ben/a") },
+      { op: "deleteKeys", ...ANN, ok: { count: 2, canceledJobs: 3 } },
+      { op: "work", start: "worker" },
+      { next: "worker", event: { record: { value: "ben/a" } } },
+      { reply: "worker" },
+      { admin: "getGroup", args: ["$topic", "workers"], until: { lag: 0 } },
+    ],
+  },
+  {
     name: "a deletion says that the topic keeps histories, and cannot erase them",
     topic: { eraseDeletedKeys: false },
     steps: [

@@ -84,6 +84,26 @@ function inLayout(partitions: number): Scenario[] {
       ],
     },
     {
+      name: `keys are listed in their order, from any key on, ${where}`,
+      topic: { partitions },
+      steps: [
+        { given: keyed("d1", "b1", "e1", "a1", "c1", "b2") },
+        { op: "append", record: { key: "c", isDeletion: true } },
+        { op: "listKeys", order: "key", values: ["a1", "b2", "d1", "e1"] },
+        {
+          op: "listKeys",
+          order: "key",
+          startAfter: "a",
+          pageSize: 2,
+          values: ["b2", "d1"],
+          as: "page",
+        },
+        { given: keyed("e2", "f1") },
+        { op: "listKeys", order: "key", pageToken: "$page.nextPageToken", values: ["e1"] },
+        { op: "read", from: { cursor: "$page.cursor" }, byKey: keyed("e2", "f1") },
+      ],
+    },
+    {
       name: `a page token continues a list in another client, as of its first page, ${where}`,
       topic: { partitions, partitioning: "client" },
       steps: [
