@@ -22,7 +22,7 @@ const (
 )
 
 // clusterChoice keeps a client with several addresses in one cluster. A server that has lost its data may have created a
-// second cluster at its old address. The rule is described in docs/reference/client-protocol.md.
+// second cluster at its old address. The rule is described in docs/internals/client-routing.md.
 type clusterChoice struct {
 	client *Client
 	probes pools

@@ -43,7 +43,7 @@ var (
 )
 
 // health keeps one record for each address. A frozen or cut-off server resets no connection, so without it a call would
-// wait for its whole timeout. The rule is described in docs/reference/client-protocol.md.
+// wait for its whole timeout. The rule is described in docs/internals/client-routing.md.
 type health struct {
 	client *Client
 	// urls are the listed addresses. Calls may also go to the advertised addresses of leaders.

@@ -33,7 +33,7 @@ var (
 
 // leaders sends calls straight to the leader of their partition. A forwarded response names the leader, and a health
 // check finds it in the background. Until then, and after any doubt, calls take the usual route. The rule is described
-// in docs/reference/client-protocol.md.
+// in docs/internals/client-routing.md.
 type leaders struct {
 	transport *transport
 	scheme    string

@@ -30,8 +30,9 @@ before(async () => {
 test("curl appends and reads, and needs the token once there is one", async () => {
   const record = /"records":\[\{.*"value":"aGVsbG8="/;
   assert.match(curlOutput, record);
+  assert.match(curlOutput, /"keyCount":"1"/);
   const call = user.scripts("Set up").at(-1) ?? "";
-  assert.match(await user.run(call), record);
+  assert.match(await user.run(call), /"atEnd":true/);
   assert.match(await user.run(call.replace(/-H "Authorization.*?"/, "")), /"unauthenticated"/);
 });
 

@@ -16,7 +16,7 @@ test("the Kotlin program of the guide works, and its idle tail outlives the defa
   const user = await GuideUser.create();
   t.after(() => user.close());
   await user.setUp();
-  const { dir, install, program } = user.project("Kotlin", "kotlin");
+  const { dir, install, program } = user.project("Generate and run", "kotlin");
   await withLock(MAVEN_LOCK, async () => {
     await user.run(install, dir);
     const running = user.start(program, dir);

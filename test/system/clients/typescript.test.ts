@@ -10,6 +10,7 @@ import {
   removeDirectory,
   ServerProcess,
 } from "../../support/child-process/server.ts";
+import { freePort } from "../../support/free-port.ts";
 import { SharedServer } from "./support/shared-server.ts";
 import { typeScriptClient } from "./typescript/client.ts";
 import { WAYS } from "./typescript/transports.ts";
@@ -23,47 +24,37 @@ test("TypeScript", async (t) => {
   await server.check(t, clients);
 });
 
-interface Teller {
-  append(values: readonly string[]): Promise<{ readonly firstOffset: bigint }>;
-  transfer(from: string, to: string, amount: number): Promise<unknown>;
-}
+type Transfer = (from: string, to: string, amount: number) => Promise<unknown>;
 
-/** The calls of the document, as a program with a producer of its own. */
-async function documentTeller(address: string, producerId: string): Promise<Teller> {
+/** The function of the document, for which the first of two servers is down. */
+async function documentTransfer(address: string): Promise<Transfer> {
   const document = readFileSync("docs/reference/client-protocol.md", "utf8");
-  const blocks = [...document.matchAll(/^```ts\n(.*?)^```$/gms)].map(([, body = ""]) => body);
-  const found = ["const text = ", "async function append(", "async function transfer("].map(
-    (start) => blocks.find((block) => block.includes(start)) ?? assert.fail(`no ${start}`),
-  );
-  const source = [...found, "export { append, transfer };\n"]
-    .join("")
+  const [, block = ""] = /^```ts\n(.*?)^```$/ms.exec(document) ?? [];
+  const servers = JSON.stringify([`http://127.0.0.1:${await freePort()}`, `http://${address}`]);
+  const source = `${block}export { transfer };\n`
     .replaceAll('"./gen/', '"../../../src/gen/')
-    .replace(/^const servers = [^;]*;/m, `const servers = ["http://${address}"];`)
-    .replaceAll("billing-1", producerId);
-  const program = `dist/clients/typescript/${producerId}.ts`;
+    .replace(/^const servers = [^;]*;/m, `const servers = ${servers};`)
+    .replace("setTimeout(done, 500)", "setTimeout(done, 5)");
+  const program = "dist/clients/typescript/transfer.ts";
   mkdirSync("dist/clients/typescript", { recursive: true });
   writeFileSync(program, source);
-  return await import(pathToFileURL(program).href);
+  return (await import(pathToFileURL(program).href)).transfer;
 }
 
-test("the transfers of the documentation are each made once when two programs make many together", async () => {
+test("the transfers of the documentation are each made once when many run together on several partitions", async () => {
   const dir = makeDirectory("document");
   const server = await ServerProcess.start(dir);
   try {
-    const { log } = server.clients();
+    const { log, topics } = server.clients();
+    const topic = "accounts";
+    await topics.createTopic({ topic, settings: { partitions: 8 } });
     const keys = ["a", "b", "c"].map((key) => Buffer.from(key));
-    const records = keys.map((key) => ({ key, value: Buffer.from("100") }));
-    await log.produce({ topic: "default", records });
-    const one = await documentTeller(server.address, "teller-1");
-    const two = await documentTeller(server.address, "teller-2");
-    assert.equal((await one.append(["hello"])).firstOffset, 3n);
-    await Promise.all(
-      [one, two].flatMap(({ transfer }) =>
-        ["ab", "bc", "ca", "ac", "ba"].map((way) => transfer(way.charAt(0), way.charAt(1), 7)),
-      ),
-    );
-    await assert.rejects(one.transfer("a", "b", 1_000), /a has only /);
-    const { results } = await log.getLatest({ topic: "default", keys });
+    await log.produce({ topic, records: keys.map((key) => ({ key, value: Buffer.from("100") })) });
+    const transfer = await documentTransfer(server.address);
+    const ways = ["ab", "bc", "ca", "ac", "ba"];
+    await Promise.all([...ways, ...ways].map((way) => transfer(way.charAt(0), way.charAt(1), 7)));
+    await assert.rejects(transfer("a", "b", 1_000), /a has only /);
+    const { results } = await log.getLatest({ topic, keys });
     const balances = results.map(({ record }) => Number(Buffer.from(record?.record?.value ?? [])));
     assert.deepEqual(balances, [100, 86, 114]);
   } finally {

@@ -1,7 +1,7 @@
 """Keeps a client with several addresses in one cluster (ADR 85).
 
 A server that has lost its data may have created a second cluster at its old address.
-docs/reference/client-protocol.md describes the rule.
+docs/internals/client-routing.md describes the rule.
 """
 
 import asyncio

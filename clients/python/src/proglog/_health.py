@@ -1,7 +1,7 @@
 """Keeps one health record for each address (ADR 85).
 
 A frozen or cut-off server resets no connection, so without it a call would wait for its whole
-timeout. docs/reference/client-protocol.md describes the rule.
+timeout. docs/internals/client-routing.md describes the rule.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-/** Follows docs/guides/connect.md in an empty directory outside the checkout. Only the guide's ports are replaced. */
+/** Follows docs/guides/connect.md and kotlin.md in an empty directory outside the checkout. Only the guide's ports are replaced. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -10,7 +10,9 @@ import { eventually } from "../../../support/eventually.ts";
 import { freePort } from "../../../support/free-port.ts";
 import { codeBlocks } from "./go-module.ts";
 
-const GUIDE = readFileSync("docs/guides/connect.md", "utf8");
+const GUIDE = ["connect", "kotlin"]
+  .map((name) => readFileSync(`docs/guides/${name}.md`, "utf8"))
+  .join("\n");
 
 /** Long enough for a program that is compiled when it starts, on a machine with empty caches. */
 const START_MS_MAX = 10 * 60_000;
