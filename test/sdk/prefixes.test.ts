@@ -362,14 +362,14 @@ test("wrong options are refused, and a signal or `close` cancels", async () => {
     reason: "OFFSET_OUT_OF_RANGE",
   });
   const { cursor } = await listKeys(topic, { partition: 1 });
-  await assert.rejects(readPage(topic, { before: cursor }), /pass { partition: 1 }/);
+  await assert.rejects(readPage(topic, { before: cursor }), { reason: "PARTITION_REQUIRED" });
   await assert.rejects(listKeys(topic, { partition: 2 }), { reason: "TOPIC_NOT_FOUND" });
 
   const reason = new Error("stopped");
   for (const call of [listKeys, readPage]) {
     const stop = new AbortController();
     const aborting: Parameters<typeof withFetch>[0] = (real, url, init) => {
-      if (Buffer.from(init.body as Uint8Array).includes("refusals~1")) stop.abort(reason);
+      stop.abort(reason);
       return real(url, init);
     };
     await assert.rejects(
