@@ -148,6 +148,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
     fencing_scope: FENCING_SCOPE,
     record_options: { min: 0, max: REQUEST_LIMITS.batchRecordsMax, isCheckedLater: true },
   },
+  "proglog.v1.ExpectedKey": { key: { ...TYPE_LIMITS.bytes, min: 1 } },
   "proglog.v1.RecordOptions": { id: { min: 0, max: RECORD_ID_LENGTH_MAX, isCheckedLater: true } },
   // Checked by records.ts, and by the topic.
   "proglog.v1.Record": { key: ANY, value: ANY, headers: ANY, client_time_unix_us: ANY },
@@ -237,6 +238,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
     record_options: { min: 0, max: REQUEST_LIMITS.batchRecordsMax, isCheckedLater: true },
   },
   "proglog.v1.KeyCondition": { topic: TOPIC, keys: { min: 1, max: UNCHANGED_KEYS_MAX } },
+  "proglog.v1.KeyExpectation": { topic: TOPIC, keys: { min: 1, max: UNCHANGED_KEYS_MAX } },
   "proglog.v1.TransactionSettlement": { ...IN_GROUP, deliveries: { ...TYPE_LIMITS.list, min: 1 } },
   "proglog.v1.SettledDelivery": {
     offsets: { min: 1, max: SETTLED_OFFSETS_MAX },

@@ -46,6 +46,7 @@ import { RECORD_IDS_MAX } from "./producers/record-ids.ts";
 import { TemporaryProducers } from "./producers/temporary-producers.ts";
 import type { PartitionReader } from "./reading/reader.ts";
 import type { DeduplicationStatus, KafkaProducerBatch, UnchangedKeys } from "./records/appends.ts";
+import { NEVER_UNCHANGED } from "./records/appends.ts";
 import { keptTombstonesOf, type MarkedRecords, markTombstones } from "./records/erasing-mark.ts";
 import { deletedKeysOf } from "./records/id-hashes.ts";
 import { hashOfKey, toNumber } from "./records/key-hash.ts";
@@ -524,10 +525,15 @@ export class PartitionHandle implements Partition {
     return { ...hashesOf({ since, keys: keys.with(-1, name) }), endsWithDeletions: true };
   }
 
+  /** The durability that an acknowledged batch has. */
+  get durability(): Acknowledgement["durability"] {
+    const synced = this.#raft.conf.voters.length > 1 ? "synced-quorum" : "synced-one";
+    return this.#isSynced ? synced : "not-synced";
+  }
+
   #acknowledgement(batch: AppendedBatch & { readonly duplicate: boolean }): Acknowledgement {
     const { firstOffset, recordCount, appendTimeUs, duplicate } = batch;
-    const synced = this.#raft.conf.voters.length > 1 ? "synced-quorum" : "synced-one";
-    const durability = this.#isSynced ? synced : "not-synced";
+    const { durability } = this;
     const lastOffset = firstOffset + recordCount - 1;
     const appended = { firstOffset, lastOffset, appendTimeUs, durability, duplicate } as const;
     const { partition } = this;
@@ -587,7 +593,7 @@ export class PartitionHandle implements Partition {
     options: Appending,
   ): Promise<Acknowledgement> {
     try {
-      return await this.produce({ ...batch, unchanged: EXPIRED }, options);
+      return await this.produce({ ...batch, unchanged: NEVER_UNCHANGED }, options);
     } catch (error) {
       if (!hasReason(error, "CONDITION_EXPIRED")) throw error;
       throw cannotLookBack(this.#entry.name, since, this.#replica.state.nextOffset);
@@ -1027,9 +1033,6 @@ export class PartitionHandle implements Partition {
 }
 
 const NO_IDS = [] as const;
-
-/** A condition that never holds: it is beyond the end of every topic. */
-const EXPIRED: UnchangedKeys = { since: Number.MAX_SAFE_INTEGER, keys: [] };
 
 function recordsOf({ records }: ProduceBatch): RecordSpans {
   return "count" in records ? records : spansOf(records);

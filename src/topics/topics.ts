@@ -361,6 +361,7 @@ export interface Partition extends PartitionView {
   /** What is known about the records from the stable offset on. */
   readonly outcomes: Pick<
     TransactionTable,
+    | "aborted"
     | "countCommitted"
     | "mayHaveCommitted"
     | "firstKafkaOffset"

@@ -40,6 +40,14 @@ export interface ClusterTransactions {
     transaction: NativeTransaction,
     caller: Abortable,
   ): Promise<Committed>;
+  /**
+   * Commits a transaction that nobody will retry, from any server. It leaves out the records that repeat an ID.
+   * @throws as {@link commit}
+   */
+  commitOnce(
+    parts: readonly TransactionPart[],
+    writer: string | undefined,
+  ): Promise<NonNullable<Committed>>;
 }
 
 /** What a transaction does in one partition. */

@@ -58,6 +58,7 @@ export class Delegation {
     delegateId: number,
     caller: Abortable,
   ): Promise<Committed> {
+    const input = inputOf(home, transaction);
     let parts: readonly TransactionPart[];
     try {
       parts = await transaction.plan();
@@ -65,19 +66,19 @@ export class Delegation {
       await this.#record(home, transaction, delegateId, caller);
     } catch (refusal) {
       if (!(refusal instanceof ProglogError)) throw refusal;
-      return await this.send(home, delegateId, transaction, undefined).catch((error: unknown) => {
+      return await this.send(delegateId, transaction, undefined, input).catch((error: unknown) => {
         throw isUncommitted(error) ? withOutcome(refusal, "none") : error;
       });
     }
-    return await this.send(home, delegateId, transaction, parts);
+    return await this.send(delegateId, transaction, parts, input);
   }
 
   /** An error has the outcome `none` only if the delegate has said that no attempt was committed. */
   async send(
-    home: LocalReplica,
     delegateId: number,
-    { firstAttemptMs, id, refusesPartialDuplicates = false, settlement, writer }: NativeTransaction,
+    { firstAttemptMs, id, refusesPartialDuplicates = false, writer }: SentTransaction,
     parts: readonly TransactionPart[] | undefined,
+    input?: NativeTransaction["input"],
   ): Promise<Committed> {
     const { catalogue, clock } = this.#node;
     try {
@@ -85,7 +86,6 @@ export class Delegation {
       const nowMs = clock.monotonicMs();
       const retryAgeMs =
         firstAttemptMs === undefined ? undefined : Math.ceil(nowMs - firstAttemptMs);
-      const input = settlement && { partitionId: home.entry.id, settlement };
       const hasOptions = parts?.some(({ options }) => options !== undefined);
       const request = { id, input, parts, refusesPartialDuplicates, retryAgeMs, writer };
       let kind: "commit" | "commitExtended" | "commitReporting" = "commit";
@@ -132,6 +132,13 @@ export class Delegation {
     const replicas = this.#node.catalogue.state.byId(partitionId)?.replicas ?? [];
     return replicas.filter(({ role }) => role === "voter").length;
   }
+}
+
+type SentTransaction = Omit<NativeTransaction, "plan" | "settlement">;
+
+/** The deliveries that the home holds for a delegate. */
+export function inputOf(home: LocalReplica, { settlement }: NativeTransaction) {
+  return settlement && { partitionId: home.entry.id, settlement };
 }
 
 export type DelegatedRequest = RequestOf<"commit"> &

@@ -86,6 +86,9 @@ const EXTENDED_ATTEMPT = {
   parts: optional(listOf(struct({ ...PART, options: optional(OPTIONS) }))),
   input: optional(struct({ partitionId: INTEGER, settlement: TRANSACTION_SETTLEMENT })),
 };
+const BATCH = struct({ writer: optional(TEXT), records: listOf(VIEW), options: optional(OPTIONS) });
+const VERSION = struct({ offset: INTEGER, timeUs: INTEGER, isTombstone: FLAG });
+const DURABILITY = wordOf("durability", { "not-synced": 1, "synced-one": 2, "synced-quorum": 3 });
 const NOTHING = struct({});
 
 export const TRANSACTION_CALLS = {
@@ -121,6 +124,24 @@ export const TRANSACTION_CALLS = {
     response: wordOf("verdict on an offset", { done: 1, fenced: 2, overtaken: 3, full: 4 }),
   },
   end: { tag: 4, request: struct({ key: TRANSACTION_KEY, isCommitted: FLAG }), response: NOTHING },
+
+  // The requests of `key-calls.ts`, which are a part of no transaction.
+  /** Finds the last record of each key. Without `countsOpen`, it waits for the transactions that have written them. */
+  findVersions: {
+    tag: 55,
+    request: struct({ keys: listOf(BYTES), countsOpen: FLAG }),
+    response: struct({ since: INTEGER, versions: listOf(optional(VERSION)) }),
+  },
+  /** Appends nothing. The response is absent unless all records repeat an ID. */
+  findRepeats: { tag: 56, request: BATCH, response: optional(DUPLICATES) },
+  /** Appends the copies of tombstones. */
+  appendCopies: { tag: 57, request: BATCH, response: NOTHING },
+  /** The time is absent if the record has been removed. */
+  describeRecord: {
+    tag: 58,
+    request: struct({ offset: INTEGER }),
+    response: struct({ appendTimeUs: optional(INTEGER), durability: DURABILITY }),
+  },
 
   // The requests to a coordinator.
   /** The response is false if the coordinator will never send a commit of this transaction again. */

@@ -33,7 +33,7 @@ import type {
   TransactionPart,
 } from "./cluster-transactions.ts";
 import type { Completer } from "./completer.ts";
-import { Delegation } from "./delegation.ts";
+import { Delegation, inputOf } from "./delegation.ts";
 import { EarlyConflicts } from "./early-conflicts.ts";
 import type { RequestOf } from "./messages.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
@@ -42,11 +42,11 @@ import { barrier, propose } from "./propose.ts";
 import type { RetryClock } from "./retry-clock.ts";
 
 export class NativeCoordinator {
+  readonly delegation: Delegation;
   readonly #node: LocalNode;
   readonly #calls: PartitionCalls;
   readonly #completer: Completer;
   readonly #retryClock: RetryClock;
-  readonly #delegation: Delegation;
   readonly #conflicts: EarlyConflicts;
   /** The latest attempt of each coordinator and ID. A retry waits for it, because it would conflict with its records. */
   readonly #attempts = new Map<string, Promise<unknown>>();
@@ -63,7 +63,7 @@ export class NativeCoordinator {
     this.#calls = calls;
     this.#completer = completer;
     this.#retryClock = retryClock;
-    this.#delegation = new Delegation(node, calls, retryClock);
+    this.delegation = new Delegation(node, calls, retryClock);
     this.#conflicts = new EarlyConflicts(node);
   }
 
@@ -94,9 +94,9 @@ export class NativeCoordinator {
     caller: Abortable,
   ): Promise<Committed> {
     const { state } = coordinator.machine;
-    const delegateId = this.#delegation.find(coordinator, transaction);
+    const delegateId = this.delegation.find(coordinator, transaction);
     if (delegateId !== undefined)
-      return await this.#delegation.repeat(coordinator, transaction, delegateId, caller);
+      return await this.delegation.repeat(coordinator, transaction, delegateId, caller);
     let number = state.decisions.numberOf(transaction.id);
     let result: Committed | Delegated;
     if (number === undefined) {
@@ -112,7 +112,7 @@ export class NativeCoordinator {
         if (!(error instanceof ProglogError)) throw error;
         number = await this.#afterFailure(coordinator, transaction, { key, used });
         // Another leader may have passed an attempt on.
-        const isDelegated = this.#delegation.find(coordinator, transaction) !== undefined;
+        const isDelegated = this.delegation.find(coordinator, transaction) !== undefined;
         if (number === undefined) throw withOutcome(error, isDelegated ? "unknown" : "none");
       }
     } else {
@@ -122,7 +122,12 @@ export class NativeCoordinator {
       });
     }
     if (result !== undefined && "delegateId" in result)
-      return await this.#delegation.send(coordinator, result.delegateId, transaction, result.parts);
+      return await this.delegation.send(
+        result.delegateId,
+        transaction,
+        result.parts,
+        inputOf(coordinator, transaction),
+      );
     await this.#completer.complete(coordinator, number);
     return result;
   }
@@ -141,7 +146,7 @@ export class NativeCoordinator {
     if (settlement !== undefined) checkHeld(coordinator, settlement);
     else if (input === undefined) this.#checkRemembered(coordinator, transaction);
     const parts = await transaction.plan();
-    const delegateId = await this.#delegation.appoint(coordinator, transaction, parts, caller);
+    const delegateId = await this.delegation.appoint(coordinator, transaction, parts, caller);
     if (delegateId !== undefined) return { delegateId, parts };
     if (parts.some(({ records }) => records.length > 0))
       await this.#keepIdOfRetry(coordinator, transaction, caller);

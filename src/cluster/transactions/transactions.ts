@@ -1,16 +1,22 @@
 import type { Abortable } from "../../base/abortable.ts";
-import { ProglogError } from "../../base/errors.ts";
+import { assert, ProglogError } from "../../base/errors.ts";
 import type { Enlistment } from "../../topics/transactions/commands.ts";
 import { Cuts } from "../cuts/cuts.ts";
 import type { LocalNode } from "../local-node.ts";
 import { PartitionLeaders } from "../partition-leaders.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { Administration } from "./administration.ts";
-import type { ClusterTransactions, Committed, NativeTransaction } from "./cluster-transactions.ts";
+import type {
+  ClusterTransactions,
+  Committed,
+  NativeTransaction,
+  TransactionPart,
+} from "./cluster-transactions.ts";
 import { Completer } from "./completer.ts";
 import { type DelegatedRequest, delegatedTransaction } from "./delegation.ts";
 import { decisionsOf } from "./deletion.ts";
 import { type GetLayout, KafkaCoordinator } from "./kafka-coordinator.ts";
+import { KeyCalls } from "./key-calls.ts";
 import type { Claim } from "./messages.ts";
 import { NativeCoordinator } from "./native-coordinator.ts";
 import { Participant } from "./participant.ts";
@@ -34,6 +40,7 @@ export class Transactions implements ClusterTransactions {
 
   constructor(node: LocalNode, layout: GetLayout) {
     const leaders = new PartitionLeaders(node);
+    const keys = new KeyCalls(node.clock);
     const calls = new PartitionCalls(node, leaders, {
       append: (topic, request, caller) => this.#participant.append(topic, request, caller),
       appendWithOptions: async (topic, request, caller) => {
@@ -46,6 +53,10 @@ export class Transactions implements ClusterTransactions {
       stageOffset: (topic, request, caller) =>
         this.#participant.stageOffset(topic, request, caller),
       end: (topic, request, caller) => this.#participant.end(topic, request, caller),
+      findVersions: (topic, request, caller) => keys.findVersions(topic, request, caller),
+      findRepeats: (topic, request, caller) => keys.findRepeats(topic, request, caller),
+      appendCopies: (topic, request, caller) => keys.appendCopies(topic, request, caller),
+      describeRecord: (topic, request) => keys.describeRecord(topic, request),
       isLive: (topic, { number }, caller) => this.#isLive(topic, number, caller),
       join: (_topic, request, caller) => this.kafka.join(request, caller),
       abort: (_topic, request, caller) => this.kafka.abort(request, caller),
@@ -99,6 +110,19 @@ export class Transactions implements ClusterTransactions {
     caller: Abortable,
   ): Promise<Committed> {
     return await this.#native.commit(this.#led(coordinatorId), transaction, caller);
+  }
+
+  async commitOnce(parts: readonly TransactionPart[], writer: string | undefined) {
+    const coordinatorId = parts.find(({ records }) => records.length > 0)?.partitionId;
+    assert(coordinatorId !== undefined, "A transaction without records needs no coordinator");
+    const { random } = this.#node;
+    const id = `${random.safeInteger().toString(36)}.${random.safeInteger().toString(36)}`;
+    const transaction = { id, writer, firstAttemptMs: undefined };
+    // The delegation would report the same failure with an unknown outcome.
+    await this.calls.awaitLeader(coordinatorId);
+    const committed = await this.#native.delegation.send(coordinatorId, transaction, parts);
+    assert(committed !== undefined, "A transaction with a new ID was committed before");
+    return committed;
   }
 
   /** @throws NOT_LEADER */

@@ -43,6 +43,7 @@ import type { TopicBounds } from "../../service/topics.ts";
 import type { Acknowledgement } from "../../topics/topics.ts";
 import { bytesOf } from "../calls/envelope.ts";
 import { toDuration } from "../fields.ts";
+import { toExpectedKeyMessage } from "../messages/expected-keys.ts";
 import { toOptionsMessage } from "../messages/record-options.ts";
 import { GROUP_DEPTH_MAX, WireReader } from "../protobuf.ts";
 import { callMethod } from "./call-method.ts";
@@ -207,6 +208,8 @@ export function encodeAppend(request: AppendRequest): Uint8Array {
     ...(expectedNextOffset !== undefined && { expectedNextOffset: BigInt(expectedNextOffset) }),
     ...(fencingToken !== undefined && { fencingToken: BigInt(fencingToken) }),
     fencingScope: request.fencingScope ?? "",
+    expectedKeys: request.expected?.map(toExpectedKeyMessage) ?? [],
+    copyTombstones: request.copiesTombstones === true,
     recordOptions: request.options?.map(toOptionsMessage) ?? [],
     ...(producer && {
       producer: {

@@ -21,6 +21,7 @@ import { APPEND, itemBytesOf, OPEN_PRODUCER } from "../../service/log/append.ts"
 import type { AppendPipeline, AppendStreamRequest } from "../../service/log/append-stream.ts";
 import { APPEND_STREAM, allowBatch, numbered } from "../../service/log/append-stream.ts";
 import { idOfIdempotencyKey } from "../../service/log/idempotency-key.ts";
+import type { Produced } from "../../service/log/produced.ts";
 import type { ReadRequest, ReadResult } from "../../service/log/read.ts";
 import { READ_VALUE } from "../../service/log/read.ts";
 import type { Selection } from "../../service/log/selection.ts";
@@ -28,10 +29,10 @@ import type { RecordSlice, ResponseSizes } from "../../service/log/slices.ts";
 import type { SliceSource, TailRequest, TailResult } from "../../service/log/tail.ts";
 import { TAIL } from "../../service/log/tail.ts";
 import { READ_TOPIC } from "../../service/log/whole/read.ts";
+import { PRODUCE } from "../../service/log/whole-append.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import { encodeRecords } from "../../topics/records/record.ts";
-import type { Acknowledgement } from "../../topics/topics.ts";
 import type { Call } from "../calls/call.ts";
 import { readRequest } from "../check-request.ts";
 import { toConsistency, toHeartbeatMs, toMilliseconds } from "../fields.ts";
@@ -54,10 +55,10 @@ import { GET_LATEST_METHOD } from "./get-latest.ts";
 import { LIST_KEYS_METHOD } from "./list-keys.ts";
 import { toPlaces } from "./places.ts";
 import { ProduceScanner, toAppendRequest } from "./produce-request.ts";
+import { encodeProduced } from "./produced-records.ts";
 import type { ResponseExtras } from "./responses.ts";
 import {
   encodeConsumeResponse,
-  encodeProduceResponse,
   encodeProduceStreamResponse,
   SharedResponses,
   sizesFor,
@@ -88,11 +89,11 @@ export function logService(limits: RequestLimits) {
 
 function produce(
   limits: RequestLimits,
-): UnaryMethod<AppendRequest & { readonly isRewritten?: true }, Acknowledgement> {
+): UnaryMethod<AppendRequest & { readonly isRewritten?: true }, Produced> {
   const scanner = new ProduceScanner(limits);
   return {
     kind: "unary",
-    operation: APPEND,
+    operation: PRODUCE,
     releasesBody: true,
     decodedBytes: itemBytesOf,
     workBytes: ({ options }) => (options?.length ?? 0) * ANNOTATED_RECORD_BYTES,
@@ -104,7 +105,7 @@ function produce(
       return { ...request, options: withIds(request, key), sharedId: key, isRewritten: true };
     },
     toForward: (body, request) => (request.isRewritten ? encodeAppend(request) : body),
-    encode: encodeProduceResponse,
+    encode: encodeProduced,
     addLeader: withLeaderHint,
   };
 }

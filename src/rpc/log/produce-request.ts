@@ -2,6 +2,8 @@ import type { PooledBuffer } from "../../base/buffer-pool.ts";
 import { EMPTY_BYTES, type RecordSpans, spansOf } from "../../base/bytes.ts";
 import { elementAt, ProglogError } from "../../base/errors.ts";
 import {
+  PRODUCE_REQUEST_COPY_TOMBSTONES_NUMBER,
+  PRODUCE_REQUEST_EXPECTED_KEYS_NUMBER,
   PRODUCE_REQUEST_EXPECTED_NEXT_OFFSET_NUMBER,
   PRODUCE_REQUEST_FENCING_SCOPE_NUMBER,
   PRODUCE_REQUEST_FENCING_TOKEN_NUMBER,
@@ -25,6 +27,7 @@ import type { AppendRequest } from "../../service/log/append.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import { checkRequest } from "../check-request.ts";
 import { unknownFieldError } from "../fields.ts";
+import { type ScannedKey, scanExpectedKey, toExpectedKey } from "../messages/expected-keys.ts";
 import {
   findOptionsFault,
   type ScannedOptions,
@@ -55,6 +58,9 @@ export interface ScannedBatch {
   /** One more than the limit at most; undefined when there is none. */
   unchangedKeys: Uint8Array[] | undefined;
   unchangedSince: WireInteger | undefined;
+  /** One more than the limit at most; undefined when there is none. */
+  expectedKeys: ScannedKey[] | undefined;
+  copyTombstones: boolean;
   /** One more than the records of the largest batch at most; undefined when there are none. */
   options: ScannedOptions[] | undefined;
   /** The first field that this server does not know. */
@@ -237,6 +243,15 @@ export class ProduceScanner {
         if (into.options.length <= this.#limits.batchRecordsMax) into.options.push(options);
         return;
       }
+      case PRODUCE_REQUEST_EXPECTED_KEYS_NUMBER: {
+        const expected = scanExpectedKey(reader, this.#enterMessage(), depth + 1);
+        into.expectedKeys ??= [];
+        if (into.expectedKeys.length <= UNCHANGED_KEYS_MAX) into.expectedKeys.push(expected);
+        return;
+      }
+      case PRODUCE_REQUEST_COPY_TOMBSTONES_NUMBER:
+        into.copyTombstones = Boolean(reader.readUint64());
+        return;
       default:
         into.unknownField ??= reader.number;
         reader.skip(GROUP_DEPTH_MAX - depth);
@@ -296,6 +311,8 @@ function emptyBatch(): ScannedBatch {
     fencingScope: "",
     unchangedKeys: undefined,
     unchangedSince: undefined,
+    expectedKeys: undefined,
+    copyTombstones: false,
     options: undefined,
     unknownField: undefined,
     recordCount: 0,
@@ -323,6 +340,8 @@ export function toAppendRequest(found: ScannedBatch, buffer?: PooledBuffer): App
       since: Number(found.unchangedSince),
       keys: found.unchangedKeys,
     },
+    expected: found.expectedKeys?.map(toExpectedKey),
+    copiesTombstones: found.copyTombstones,
     options: found.options?.map(toRecordOptions),
     invalid: findInvalid(found),
     oversize: found.recordCount > found.records.count ? found : undefined,
@@ -338,6 +357,7 @@ function findInvalid(found: ScannedBatch): ProglogError | undefined {
     producer === undefined &&
     found.fencingToken === undefined &&
     found.fencingScope === "" &&
+    found.expectedKeys === undefined &&
     unchangedSince === undefined &&
     unchangedKeys === undefined;
   try {
@@ -355,6 +375,8 @@ function findInvalid(found: ScannedBatch): ProglogError | undefined {
     if (found.unknownField !== undefined) return unknownFieldError(`${found.unknownField}`);
     if (producer?.unknownField !== undefined)
       return unknownFieldError(`producer.${producer.unknownField}`);
+    const unknown = found.expectedKeys?.find(({ unknownField }) => unknownField !== undefined);
+    if (unknown !== undefined) return unknownFieldError(`expected_keys.${unknown.unknownField}`);
     return found.options && findOptionsFault(found.options);
   } catch (thrown) {
     if (thrown instanceof ProglogError) return thrown;

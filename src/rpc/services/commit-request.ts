@@ -12,6 +12,7 @@ import { type CommitRequest, coordinatorOf } from "../../service/transactions/co
 import type { Call } from "../calls/call.ts";
 import { checkKnownFields, readRequest } from "../check-request.ts";
 import { toMilliseconds } from "../fields.ts";
+import { toExpectedKey } from "../messages/expected-keys.ts";
 import {
   findOptionsFault,
   type ScannedOptions,
@@ -31,7 +32,7 @@ export function decodeCommit(body: Uint8Array, { server }: Call): CommitRequest 
   const { batches, rest } = new BatchSplitter(server.limits).split(body);
   const message = readRequest(CommitRequestSchema, rest);
   checkKnownFields(CommitRequestSchema, message);
-  const { appends, conditions, id, retryAge, settlement } = message;
+  const { appends, conditions, expectations, id, retryAge, settlement } = message;
   // The library goes by the numbers of fields, so it also finds those that the splitter has skipped.
   if (
     appends.length !== batches.length ||
@@ -52,6 +53,11 @@ export function decodeCommit(body: Uint8Array, { server }: Call): CommitRequest 
       topicId: Number(topicId),
       keys,
       since: Number(unchangedSince),
+    })),
+    expectations: expectations.map(({ keys, topic, topicId }) => ({
+      topic,
+      topicId: Number(topicId),
+      keys: keys.map(toExpectedKey),
     })),
     settlement: settlement && {
       topic: settlement.topic,

@@ -108,13 +108,15 @@ function commitMethod({ callBytesMax }: RequestLimits): UnaryMethod<CommitReques
   };
 }
 
-function memoryOf({ appends, conditions, settlement }: CommitRequest): number {
+function memoryOf({ appends, conditions, expectations = [], settlement }: CommitRequest): number {
   // The records of all appends are in the bytes of the request.
   let bytes = RECORD_COPIES * (appends[0]?.records.bytes.length ?? 0);
   for (const { records } of appends) bytes += (records.count + 1) * OBJECT_BYTES;
   for (const { options = [] } of appends) bytes += options.length * ANNOTATED_RECORD_BYTES;
   for (const { keys } of conditions)
     for (const key of keys) bytes += RECORD_COPIES * key.length + 2 * OBJECT_BYTES;
+  for (const { keys } of expectations)
+    for (const { key } of keys) bytes += RECORD_COPIES * key.length + 4 * OBJECT_BYTES;
   for (const { earlierOffsets, offsets } of settlement?.deliveries ?? [])
     bytes += OBJECT_BYTES + (earlierOffsets.length + offsets.length) * NUMBER_BYTES;
   return bytes;

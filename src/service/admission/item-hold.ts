@@ -45,6 +45,11 @@ export class ItemHold {
     this.#context = context;
   }
 
+  /** The memory that is counted now. */
+  get bytes(): number {
+    return this.#budget === undefined ? 0 : this.#bytes;
+  }
+
   /**
    * Reserves memory in order to serve the request. It replaces an earlier reservation. Keep no decoded item while it waits.
    * @returns undefined if the memory is there at once. The promise rejects with RATE_LIMITED, or the call's reason

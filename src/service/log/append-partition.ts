@@ -1,5 +1,4 @@
 import type { RecordSpans } from "../../base/bytes.ts";
-import { idOfRecord } from "../../topics/definitions/names.ts";
 import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
 import {
   offsetNeedsPartition,
@@ -7,15 +6,16 @@ import {
   partitionRequired,
   rangeOf,
 } from "../../topics/records/partitioning.ts";
-import type { ProduceBatch } from "../../topics/topics.ts";
 import {
   ANY_PARTITION,
   type ChosenPartition,
   PartitionChoice,
 } from "../routing/partition-choice.ts";
+import type { ExpectingBatch } from "./expected-append.ts";
+import { isDerivedId } from "./idempotency-key.ts";
 
 /** The parts of an `AppendRequest` that determine its partition. */
-interface RoutedBatch extends ProduceBatch {
+interface RoutedBatch extends ExpectingBatch {
   readonly records: RecordSpans;
   readonly invalid?: unknown;
   readonly oversize?: unknown;
@@ -40,16 +40,16 @@ export function partitionOfBatch(batch: RoutedBatch, topic: PartitionedTopic): C
   for (let at = 0; at < count; at += 1) {
     if (!hasKey(at)) continue;
     if (key.isDeletion && !topic.isByKey) {
-      const advice = `Append the tombstone to each partition, ${rangeOf(topic)}, or commit it in a transaction`;
+      const advice = `Append the tombstone with Produce and no condition, or name a partition, ${rangeOf(topic)}, and set copy_tombstones`;
       throw partitionRequired(topic, "any of them may have records of a deleted key", advice);
     }
     choice.addKey(bytes, key.start, key.end);
   }
   for (const watched of batch.unchanged?.keys ?? []) choice.addKey(watched);
+  for (const expected of batch.expected ?? []) choice.addKey(expected.key);
   const { sharedId } = batch;
   for (const { id, index } of batch.options ?? []) {
-    const isDerived = sharedId !== undefined && id === idOfRecord(sharedId, index);
-    if (id && !isDerived && !hasKey(index)) choice.addId(id);
+    if (id && !isDerivedId(id, sharedId, index) && !hasKey(index)) choice.addId(id);
   }
   if (choice.partition === undefined && batch.unchanged !== undefined)
     throw offsetNeedsPartition(topic);

@@ -15,7 +15,7 @@ import type { AppendRequest } from "./append.ts";
 import { checkOnce, deletedByBatch, itemBytesOf, meterAppend, useOfBatch } from "./append.ts";
 import { partitionOfBatch } from "./append-partition.ts";
 import { auditDeletions } from "./deleted-keys.ts";
-import { appendBatch } from "./narrow-append.ts";
+import { appendAtLeader, readsFirst } from "./leader-append.ts";
 
 /** What one stream may have in flight while another caller appends. It is about as much work as single requests may be. */
 const SHARED_PIPELINE = { pipelineBatchesMax: 32, pipelineBytesMax: 256 * KIB };
@@ -89,8 +89,10 @@ export class AppendPipeline {
   #isInputOver = false;
   #inputError: unknown;
   #isStopped = false;
-  /** The last batch may be proposed again (`appendBatch`), so the next one must not overtake it. */
+  /** The last batch may be proposed later, or again, so the next one must not overtake it. */
   #isHeld = false;
+  /** The result of the last batch. */
+  #last: Promise<unknown> | undefined;
   readonly #due = new Wakeup();
   readonly #room = new Wakeup();
   readonly #unsubscribe: readonly (() => void)[];
@@ -170,6 +172,7 @@ export class AppendPipeline {
   #decided(): void {
     this.#pendingCount -= 1;
     if (this.#pendingCount > 0) return;
+    this.#last = undefined;
     this.#release?.();
     this.#release = undefined;
   }
@@ -254,9 +257,16 @@ export class AppendPipeline {
       const span = number < TRACED_BATCHES_MAX ? this.#context.span : undefined;
       const sender = this.#context;
       const owner = sender.access.producerOwner;
-      const answering = appendBatch(this.#topicOf(batch), batch, { span, sender, owner });
+      const topic = this.#topicOf(batch);
+      const options = { span, sender, owner };
+      const waits = readsFirst(topic, batch);
+      const answering =
+        waits && this.#last !== undefined
+          ? this.#last.then(() => appendAtLeader(this.#node, topic, batch, options, sender))
+          : appendAtLeader(this.#node, topic, batch, options, sender);
+      this.#last = answering;
       auditDeletions(this.#topicName, batch, answering, sender);
-      const holds = owner !== undefined && batch.unchanged !== undefined;
+      const holds = waits || (owner !== undefined && batch.unchanged !== undefined);
       this.#isHeld = holds;
       const { buffer } = batch;
       answering.then((answer) => {

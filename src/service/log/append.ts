@@ -12,7 +12,7 @@ import {
   HAS_SERVER_HEADER,
   recordInvalid,
 } from "../../topics/records/record.ts";
-import type { Acknowledgement, ProduceBatch } from "../../topics/topics.ts";
+import type { Acknowledgement } from "../../topics/topics.ts";
 import type { CallerMeter } from "../access/caller-meter.ts";
 import type { DeletedKeys } from "../access/rules.ts";
 import { ANY_PART, type TopicUse } from "../access/topic-use.ts";
@@ -21,10 +21,11 @@ import { type Operation, operation, TO_LEADER, type TopicRequest, withUse } from
 import { fieldError } from "../request-errors.ts";
 import { partitionOfBatch } from "./append-partition.ts";
 import { auditDeletions, keysToAuthorize } from "./deleted-keys.ts";
-import { appendBatch, useOfCheckedBatch } from "./narrow-append.ts";
+import { appendAtLeader, type LeaderBatch } from "./leader-append.ts";
+import { useOfCheckedBatch } from "./narrow-append.ts";
 import { delayConflict } from "./stable-offset.ts";
 
-export interface AppendRequest extends TopicRequest, ProduceBatch {
+export interface AppendRequest extends TopicRequest, LeaderBatch {
   /** Stored records (`topics/records/record.ts`), which have not been validated yet. {@link checkAppend} may replace them. */
   records: RecordSpans;
   /** {@link checkAppend} sets it. */
@@ -49,13 +50,18 @@ interface BatchSize {
   readonly recordCount: number;
 }
 
+/** The item, its key, and the version that is found. */
+const OBJECTS_PER_EXPECTED_KEY = 3;
+
 /** The memory of a decoded batch beside its bytes. */
-export function itemBytesOf({ options, records, unchanged }: AppendRequest): number {
-  const objectCount = (options?.length ?? 0) + (unchanged?.keys.length ?? 0);
+export function itemBytesOf({ expected, options, records, unchanged }: AppendRequest): number {
+  const keyCount =
+    (unchanged?.keys.length ?? 0) + OBJECTS_PER_EXPECTED_KEY * (expected?.length ?? 0);
+  const objectCount = (options?.length ?? 0) + keyCount;
   return records.count * NUMBER_BYTES + objectCount * OBJECT_BYTES;
 }
 
-/** Appends one batch, all of it or nothing. */
+/** Appends one batch to one partition, all of it or nothing. */
 export const APPEND: Operation<AppendRequest, Acknowledgement> = {
   ...TO_LEADER,
   resourceOf: (request) => ({
@@ -74,7 +80,8 @@ export const APPEND: Operation<AppendRequest, Acknowledgement> = {
     const { span } = context;
     const owner = context.access.producerOwner;
     const topic = node.topicOf(request);
-    const appending = appendBatch(topic, request, { caller, span, sender: context, owner });
+    const options = { caller, span, sender: context, owner };
+    const appending = appendAtLeader(node, topic, request, options, context);
     auditDeletions(request.topic, request, appending, context);
     if (request.unchanged === undefined) return appending;
     return appending.catch((thrown: unknown) => delayConflict(topic, thrown, context));

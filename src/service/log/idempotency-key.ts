@@ -1,4 +1,5 @@
 import { sha256 } from "../../platform/sha256.ts";
+import { idOfRecord } from "../../topics/definitions/names.ts";
 
 /** Keys that are used as they are. They leave room for the number of a record, and cannot contain its separator. */
 const PLAIN_KEY = /^[\x21-\x7e]{1,240}$/;
@@ -12,4 +13,9 @@ export function idOfIdempotencyKey(value: string | undefined): string | undefine
   const key = value?.replace(/^"(.*)"$/, "$1") ?? "";
   if (key === "") return undefined;
   return PLAIN_KEY.test(key) ? key : `sha256:${Buffer.from(sha256(key)).toString("hex")}`;
+}
+
+/** Whether the record at `index` has its ID from the header. Such an ID does not select a partition. */
+export function isDerivedId(id: string, sharedId: string | undefined, index: number): boolean {
+  return sharedId !== undefined && id === idOfRecord(sharedId, index);
 }

@@ -1,5 +1,6 @@
+import type { Abortable } from "../../base/abortable.ts";
 import type { RecordSpans } from "../../base/bytes.ts";
-import { hasReason } from "../../base/errors.ts";
+import { hasReason, type ProglogError } from "../../base/errors.ts";
 import { STREAM_STATE_PREFIX } from "../../base/partitions.ts";
 import { cannotLookBack, refusalError, refuse } from "../../topics/definitions/errors.ts";
 import type { UnchangedKeys } from "../../topics/records/appends.ts";
@@ -7,19 +8,21 @@ import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
 import { isTombstone, valueOfRecord } from "../../topics/records/record.ts";
 import type { Acknowledgement, Appending, Partition, ProduceBatch } from "../../topics/topics.ts";
 import { asksForDelay, nameOfKey, type TopicUse, wideUse } from "../access/topic-use.ts";
+import { ATTEMPTS_MAX, type ExpectedKey } from "./expected-keys.ts";
 
 /* The appends of callers that have `append` or `delete`, but not `produce`. */
 
-/** How often a batch is proposed while records of other keys have the hashes of its keys. */
-const ATTEMPTS_MAX = 10;
-
 /** What a batch uses of its topic. It must have passed `checkAppend`, so that all decoders find the same keys in it. */
 export function useOfCheckedBatch({
+  expected = [],
   fencingToken,
   options = [],
   records,
   unchanged,
-}: ProduceBatch & { readonly records: RecordSpans }): TopicUse {
+}: ProduceBatch & {
+  readonly records: RecordSpans;
+  readonly expected?: readonly ExpectedKey[] | undefined;
+}): TopicUse {
   if (fencingToken !== undefined) return wideUse("use a fencing token");
   const { bytes, starts, ends, count } = records;
   const key: RecordKey = { start: 0, end: 0, isDeletion: false };
@@ -35,7 +38,7 @@ export function useOfCheckedBatch({
     // Readers get the value of a tombstone too.
     if (!isDeletion || valueOfRecord(record).length > 0) names.add(name);
   }
-  const watched = unchanged?.keys.map(nameOfKey);
+  const watched = [...(unchanged?.keys ?? []), ...expected.map(({ key }) => key)].map(nameOfKey);
   const isDelayed = options.some(asksForDelay);
   return { names: [...names], deleted: [...deleted], watched, isDelayed };
 }
@@ -70,15 +73,32 @@ async function appendIfUnchanged(
       if (!hasReason(thrown, "KEY_CHANGED")) throw thrown;
     }
     const { logEndOffset: nextOffset } = topic.status();
-    const range = { since: unchanged.since, before: nextOffset };
-    for (const [keyNumber, key] of condition.keys.entries()) {
-      const offset = await topic.findConflict(key, range, { caller: options.caller });
-      if (offset === "none") continue;
-      if (offset === "unknown") throw cannotLookBack(name, condition.since, nextOffset);
-      const metadata = { unchangedSince: condition.since, keyNumber, offset };
-      throw refusalError(refuse("KEY_CHANGED", metadata), name);
-    }
+    const change = await findChange(topic, condition, nextOffset, options.caller, unchanged.since);
+    if (change !== undefined) throw change;
     if (attempt === ATTEMPTS_MAX) throw cannotLookBack(name, condition.since, nextOffset);
     unchanged = { keys: condition.keys, since: nextOffset };
   }
+}
+
+/**
+ * Checks a condition by the keys of the records below `before`, and not by their hashes.
+ * @param from the condition is known to hold below this offset
+ * @returns KEY_CHANGED or CONDITION_EXPIRED; undefined if it holds
+ */
+export async function findChange(
+  topic: Partition,
+  { keys, since }: UnchangedKeys,
+  before: number,
+  caller: Abortable | undefined,
+  from = since,
+): Promise<ProglogError | undefined> {
+  const { name } = topic.info;
+  if (since > before) return cannotLookBack(name, since, before);
+  for (const [keyNumber, key] of keys.entries()) {
+    const offset = await topic.findConflict(key, { since: from, before }, { caller });
+    if (offset === "none") continue;
+    if (offset === "unknown") return cannotLookBack(name, since, before);
+    return refusalError(refuse("KEY_CHANGED", { unchangedSince: since, keyNumber, offset }), name);
+  }
+  return undefined;
 }

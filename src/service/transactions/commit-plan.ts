@@ -1,6 +1,7 @@
 import type { Abortable } from "../../base/abortable.ts";
 import type { RecordSpans } from "../../base/bytes.ts";
 import { elementAt, ProglogError } from "../../base/errors.ts";
+import { forEachOf } from "../../base/for-each.ts";
 import { topicIdsOf } from "../../base/generations.ts";
 import {
   parsePartitionName,
@@ -15,35 +16,37 @@ import type {
   CommittedPart,
   TransactionPart,
 } from "../../cluster/transactions/cluster-transactions.ts";
-import { hasRecords, keyOf, readOnlyOf } from "../../cluster/transactions/parts.ts";
+import { EMPTY_RANGE, hasRecords, keyOf, readOnlyOf } from "../../cluster/transactions/parts.ts";
 import { topicNotFound, topicReplaced } from "../../topics/definitions/errors.ts";
 import type { RecordOptions, UnchangedKeys } from "../../topics/records/appends.ts";
 import { partitionRequired } from "../../topics/records/partitioning.ts";
 import { isTombstone } from "../../topics/records/record.ts";
 import type { ProduceBatch } from "../../topics/topics.ts";
 import { type RequestLimits, TRANSACTION_PARTITIONS_MAX } from "../limits.ts";
+import { isDerivedId } from "../log/idempotency-key.ts";
+import type { PlacedRecord } from "../log/produced.ts";
 import type { TopicRequest } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import { partitionOfKeys } from "../routing/partition-choice.ts";
 import { checkIdsDiffer, checkWrittenWhereRead } from "./commit-checks.ts";
 import { Deletions } from "./deletions.ts";
+import { type Expectation, Expectations, LOOK_UPS_AT_ONCE, type Locate } from "./expectations.ts";
 
 interface PlannedAppend extends TopicRequest, Pick<ProduceBatch, "options"> {
   readonly records: RecordSpans;
+  /** The IDs that are derived from it do not select a partition. */
+  readonly sharedId?: string | undefined;
 }
 
 export interface PlannedRequest {
   readonly id: string;
   readonly appends: readonly PlannedAppend[];
   readonly conditions: readonly (TopicRequest & UnchangedKeys)[];
+  readonly expectations?: readonly Expectation[] | undefined;
   readonly refusesPartialDuplicates?: boolean | undefined;
 }
 
-export interface CommittedRecord {
-  readonly partition: number | undefined;
-  readonly offset: number;
-  readonly isDuplicate: boolean;
-}
+type Planner = Abortable & { readonly writer?: string | undefined };
 
 interface Part {
   readonly name: string;
@@ -61,6 +64,8 @@ export class CommitPlan {
   readonly #parts = new Map<number, Part>();
   /** The place of each record in the request. */
   readonly #indexes = new Map<Uint8Array, number>();
+  /** The results of a transaction whose expectation has failed, and whose records all repeat an ID. By partition ID. */
+  readonly #repeats = new Map<number, CommittedPart>();
 
   constructor(view: ClusterView, request: PlannedRequest, limits: RequestLimits) {
     this.#limits = limits;
@@ -68,26 +73,70 @@ export class CommitPlan {
     this.#request = request;
   }
 
-  /** @throws TOPIC_NOT_FOUND, TOPIC_REPLACED, PARTITION_REQUIRED, KEYS_SPAN_PARTITIONS, FIELD_INVALID */
-  async parts(caller: Abortable): Promise<TransactionPart[]> {
-    try {
-      this.#split();
-    } catch (error) {
-      if (!(error instanceof ProglogError)) throw error;
-      // A topic may be newer than this server's catalogue.
-      await this.#view.confirmCatalogue({ caller });
-      this.#split();
+  /**
+   * Each call looks the expected keys up again.
+   * @throws TOPIC_NOT_FOUND, TOPIC_REPLACED, PARTITION_REQUIRED, KEYS_SPAN_PARTITIONS, FIELD_INVALID, OFFSET_MISMATCH
+   */
+  async parts(caller: Planner): Promise<TransactionPart[]> {
+    const { expectations = [] } = this.#request;
+    let expected: Expectations | undefined;
+    if (expectations.length > 0) {
+      const locate = () => new Expectations(this.#view, expectations, this.#locate);
+      expected = await this.#withCatalogue(locate, caller);
+      await expected.lookUp();
     }
+    await this.#withCatalogue(() => this.#split(expected), caller);
     const parts = [...this.#parts.values()];
     const isChosen = ({ name }: Part) =>
       this.#view.partitioned(topicOfName(name))?.isByKey === false;
     checkWrittenWhereRead(parts.filter(isChosen));
     if (this.#request.refusesPartialDuplicates) parts.forEach(checkIdsDiffer);
-    return Array.from(this.#parts, ([partitionId, part]) => ({
-      ...part,
-      partitionId,
-      readOnly: readOnlyOf(part),
-    }));
+    const mismatch = expected?.mismatch;
+    if (mismatch !== undefined && !(await this.#findRepeats(caller))) {
+      // The caller may have derived the expectation from a read that is out of date, and can then try again.
+      await this.validate();
+      throw mismatch;
+    }
+    return Array.from(this.#parts, ([partitionId, whole]) => {
+      // An ID could expire before the append, which the failed expectation would then not prevent.
+      const part = mismatch === undefined ? whole : { conditions: whole.conditions, records: [] };
+      return { ...part, partitionId, readOnly: readOnlyOf(part) };
+    });
+  }
+
+  /** Checks the conditions of the last {@link parts}. @throws KEY_CHANGED, CONDITION_EXPIRED */
+  async validate(): Promise<void> {
+    const read = [...this.#parts].filter(([, { conditions }]) => conditions.length > 0);
+    await Promise.all(
+      read.map(([id, { conditions }]) =>
+        this.#view.transactions.call(id, "validate", { conditions }),
+      ),
+    );
+  }
+
+  /** Repeats `work` after a failure, because a topic may be newer than this server's catalogue. */
+  async #withCatalogue<T>(work: () => T, caller: Abortable): Promise<T> {
+    try {
+      return work();
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      await this.#view.confirmCatalogue({ caller });
+      return work();
+    }
+  }
+
+  /** @returns whether the transaction has records, and all of them repeat an ID */
+  async #findRepeats({ writer }: Planner): Promise<boolean> {
+    const written = [...this.#parts].filter(([, { records }]) => records.length > 0);
+    const hasIds = ({ options = [], records }: Part) =>
+      options.filter(({ id }) => id).length === records.length;
+    if (written.length === 0 || !written.every(([, part]) => hasIds(part))) return false;
+    await forEachOf(written, LOOK_UPS_AT_ONCE, async ([partitionId, { options, records }]) => {
+      const batch = { options, records, writer };
+      const duplicates = await this.#view.transactions.call(partitionId, "findRepeats", batch);
+      if (duplicates !== undefined) this.#repeats.set(partitionId, { ...EMPTY_RANGE, duplicates });
+    });
+    return this.#repeats.size === written.length;
   }
 
   nameOf(partitionId: number): string {
@@ -95,11 +144,11 @@ export class CommitPlan {
   }
 
   /** The result of each record, in the order of the request. It is empty unless all are known. */
-  recordsOf(committed: ReadonlyMap<number, CommittedPart>): CommittedRecord[] {
-    const results: CommittedRecord[] = Array(this.#indexes.size);
+  recordsOf(committed: ReadonlyMap<number, CommittedPart>): PlacedRecord[] {
+    const results: PlacedRecord[] = Array(this.#indexes.size);
     for (const [partitionId, { name, records }] of this.#parts) {
       if (records.length === 0) continue;
-      const part = committed.get(partitionId);
+      const part = committed.get(partitionId) ?? this.#repeats.get(partitionId);
       if (part === undefined) return [];
       const count = hasRecords(part) ? part.lastOffset - part.firstOffset + 1 : 0;
       if (count + part.duplicates.length !== records.length) return [];
@@ -116,10 +165,11 @@ export class CommitPlan {
     return results;
   }
 
-  #split(): void {
+  #split(expected: Expectations | undefined): void {
     const { appends, conditions, id } = this.#request;
     this.#parts.clear();
     this.#indexes.clear();
+    this.#repeats.clear();
     const deletions = new Deletions(this.#limits);
     for (const append of appends) {
       const topic = this.#view.partitioned(append.topic);
@@ -139,12 +189,16 @@ export class CommitPlan {
         }
         if (key) deletions.checkNotDeleted(append.topic, key);
         let partition = ofKeyless;
-        if (count && key) partition = partitionOfKey(key, count);
-        else if (count && options?.id) partition = partitionOfId(options.id, count);
+        if (count && key) {
+          const home = expected?.homeOf(append.topic, key) ?? "";
+          partition = parsePartitionName(home)?.partition ?? partitionOfKey(key, count);
+        } else if (count && options?.id && !isDerivedId(options.id, append.sharedId, at))
+          partition = partitionOfId(options.id, count);
         addRecord(this.#partOf(append, partition), record, options);
       }
     }
-    for (const condition of conditions) {
+    const held = expected === undefined || expected.mismatch ? [] : expected.conditions;
+    for (const condition of [...conditions, ...held]) {
       const topic = this.#view.partitioned(condition.topic);
       const partition = topic && partitionOfKeys(condition.keys, topic);
       if (typeof partition === "number")
@@ -154,7 +208,7 @@ export class CommitPlan {
     }
   }
 
-  #partOf({ topic, topicId = 0 }: TopicRequest, partition: number | undefined): Part {
+  readonly #locate: Locate = ({ topic, topicId = 0 }, partition) => {
     const name = partition === undefined ? topic : partitionName(topic, partition);
     const partitionId = this.#view.transactions.partitionIdOf(name);
     if (partitionId === undefined || isServerTopic(name)) throw topicNotFound(name);
@@ -163,6 +217,11 @@ export class CommitPlan {
       if (whole === undefined || !topicIdsOf(whole.id, whole.generations).includes(topicId))
         throw topicReplaced(name, partitionId, topicId);
     }
+    return { name, partitionId };
+  };
+
+  #partOf(request: TopicRequest, partition: number | undefined): Part {
+    const { name, partitionId } = this.#locate(request, partition);
     const part = this.#parts.get(partitionId) ?? { name, records: [], conditions: [] };
     if (this.#parts.set(partitionId, part).size <= TRANSACTION_PARTITIONS_MAX) return part;
     throw fieldError(

@@ -2,8 +2,6 @@ import type { Abortable } from "../../base/abortable.ts";
 import { encodeText } from "../../base/bytes.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
 import { parsePartitionName, partitionOfId, topicOfName } from "../../base/partitions.ts";
-import type { ClusterView } from "../../cluster/cluster-view.ts";
-import type { TransactionPart } from "../../cluster/transactions/cluster-transactions.ts";
 import { hasRecords } from "../../cluster/transactions/parts.ts";
 import { sha256 } from "../../platform/sha256.ts";
 import type { TransactionSettlement } from "../../topics/groups/commands.ts";
@@ -13,10 +11,12 @@ import { settledTopic, TO_SETTLE } from "../groups.ts";
 import { type RequestLimits, SETTLED_OFFSETS_MAX, UNCHANGED_KEYS_MAX } from "../limits.ts";
 import { type AppendRequest, checkBatchSize, checkOnce, deletedByBatch } from "../log/append.ts";
 import { auditDeletions } from "../log/deleted-keys.ts";
+import type { PlacedRecord } from "../log/produced.ts";
 import { type Operation, TO_LEADER, type TopicRequest } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import { ownDeliveryId, partitionOfDelivery } from "../work/delivery-ids.ts";
-import { CommitPlan, type CommittedRecord, type PlannedRequest } from "./commit-plan.ts";
+import { CommitPlan, type PlannedRequest } from "./commit-plan.ts";
+import { untilChecked } from "./expectations.ts";
 
 /** `topic` and `topicId` select the coordinator: see {@link coordinatorOf}. */
 export interface CommitRequest extends TopicRequest, PlannedRequest {
@@ -39,25 +39,29 @@ interface CommittedRange {
 export function coordinatorOf({
   appends,
   conditions,
+  expectations,
   settlement,
 }: Omit<CommitRequest, "topic">): TopicRequest {
   // Routing would refuse the ID of a delivery from before the topic grew. `serve` checks it against the partition.
   if (settlement !== undefined) return { topic: settlement.topic, topicId: 0 };
-  const first = appends[0] ?? conditions[0];
+  const first = appends[0] ?? conditions[0] ?? expectations?.[0];
   if (first !== undefined) return { topic: first.topic, topicId: first.topicId ?? 0 };
-  throw fieldError("appends", "a transaction needs an append, a condition or a settlement");
+  throw fieldError(
+    "appends",
+    "a transaction needs an append, a condition, an expectation or a settlement",
+  );
 }
 
 /** Undefined if an earlier attempt has committed the transaction. */
 export type CommitResult =
-  | { readonly ranges: readonly CommittedRange[]; readonly records: readonly CommittedRecord[] }
+  | { readonly ranges: readonly CommittedRange[]; readonly records: readonly PlacedRecord[] }
   | undefined;
 
 /** Runs a native transaction. */
 export const COMMIT: Operation<CommitRequest, CommitResult> = {
   ...TO_LEADER,
 
-  resourceOf({ appends, conditions, settlement }) {
+  resourceOf({ appends, conditions, expectations = [], settlement }) {
     const claims: TopicClaim[] = [
       ...appends.map(
         (append): TopicClaim => ({
@@ -66,7 +70,7 @@ export const COMMIT: Operation<CommitRequest, CommitResult> = {
           deleted: deletedByBatch(append),
         }),
       ),
-      ...conditions.map(
+      ...[...conditions, ...expectations].map(
         ({ topic }) => ({ topic, action: "consume", orAction: "produce", isRead: true }) as const,
       ),
     ];
@@ -87,9 +91,10 @@ export const COMMIT: Operation<CommitRequest, CommitResult> = {
   async serve(node, request, context) {
     checkRecords(request, context.server.limits);
     checkConditions(request);
+    checkExpectations(request);
     const plan = new CommitPlan(node.view, request, context.server.limits);
     if (request.appends.length === 0 && request.settlement === undefined) {
-      await validateReads(node.view, plan, context);
+      await untilChecked(request, context, () => validateReads(plan, context));
       return { ranges: [], records: [] };
     }
     const { settlement } = request;
@@ -104,7 +109,9 @@ export const COMMIT: Operation<CommitRequest, CommitResult> = {
       refusesPartialDuplicates: request.refusesPartialDuplicates,
       plan: () => plan.parts(context),
     };
-    const committing = node.view.transactions.commit(topic.info.id, transaction, context);
+    const committing = untilChecked(request, context, () =>
+      node.view.transactions.commit(topic.info.id, transaction, context),
+    );
     for (const append of request.appends) auditDeletions(append.topic, append, committing, context);
     const committed = await committing;
     if (committed === undefined) return undefined;
@@ -122,15 +129,10 @@ export const COMMIT: Operation<CommitRequest, CommitResult> = {
 };
 
 /** A transaction that has only conditions needs no coordinator. It writes nothing, even if it fails. */
-async function validateReads(
-  view: ClusterView,
-  plan: CommitPlan,
-  caller: Abortable,
-): Promise<void> {
-  const validate = ({ partitionId, conditions }: TransactionPart) =>
-    view.transactions.call(partitionId, "validate", { conditions });
+async function validateReads(plan: CommitPlan, caller: Abortable): Promise<void> {
   try {
-    await Promise.all((await plan.parts(caller)).map(validate));
+    await plan.parts(caller);
+    await plan.validate();
   } catch (error) {
     throw error instanceof ProglogError ? withOutcome(error, "none") : error;
   }
@@ -172,6 +174,18 @@ function checkConditions({ conditions }: CommitRequest): void {
   if (count > UNCHANGED_KEYS_MAX)
     throw fieldError(
       "conditions",
+      `expected at most ${UNCHANGED_KEYS_MAX} keys in total, got ${count}`,
+    );
+}
+
+/** @throws FIELD_INVALID */
+function checkExpectations({ expectations = [] }: CommitRequest): void {
+  const empty = expectations.findIndex(({ keys }) => keys.length === 0);
+  if (empty >= 0) throw fieldError(`expectations[${empty}].keys`, "a key is required");
+  const count = expectations.reduce((sum, { keys }) => sum + keys.length, 0);
+  if (count > UNCHANGED_KEYS_MAX)
+    throw fieldError(
+      "expectations",
       `expected at most ${UNCHANGED_KEYS_MAX} keys in total, got ${count}`,
     );
 }

@@ -27,6 +27,23 @@ export interface UnchangedKeys {
   readonly keys: readonly Uint8Array[];
 }
 
+/** A condition that never holds, because it is beyond the end of every topic. Retries and duplicates are recognized before it. */
+export const NEVER_UNCHANGED: UnchangedKeys = { since: Number.MAX_SAFE_INTEGER, keys: [] };
+
+/** The last record of a key. */
+export interface KeyVersion {
+  readonly offset: number;
+  readonly timeUs: number;
+  readonly isTombstone: boolean;
+}
+
+export interface KeyVersions {
+  /** The end of the log at the look-up. */
+  readonly since: number;
+  /** Undefined for a key without a record. */
+  readonly versions: readonly (KeyVersion | undefined)[];
+}
+
 /** The ID and the due time of one record of a batch. At most one of `delayMs` and `notBeforeUs` is set. */
 export interface RecordOptions {
   /** The position of the record in its batch. */

@@ -115,6 +115,13 @@ export const TRANSACTION_SAMPLES: Samples<typeof TRANSACTION_CALLS> = {
   validate: [{ conditions }, {}],
   stageOffset: [{ claim, pending: { ...stamp, ...offset } }, "overtaken"],
   end: [{ key, isCommitted: true }, {}],
+  findVersions: [
+    { keys: [Uint8Array.of(1), Uint8Array.of(2)], countsOpen: true },
+    { since: 300, versions: [{ offset: 3, timeUs: 7, isTombstone: true }, undefined] },
+  ],
+  findRepeats: [{ writer: "w", records: append.records, options }, [{ index: 0, offset: 3 }]],
+  appendCopies: [{ writer: "w", records: append.records, options }, {}],
+  describeRecord: [{ offset: 300 }, { appendTimeUs: 7, durability: "synced-quorum" }],
   isLive: [{ number: 300 }, true],
   join: [{ claim, partitionId: 4, topic: { topic: "t", isSource: true } }, 300],
   abort: [{ name: "p", number: 300 }, {}],

@@ -9,6 +9,7 @@ import { concat, spansOf } from "../../../src/base/bytes.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
 import { MIB } from "../../../src/base/units.ts";
 import {
+  type ExpectedKey,
   type ProduceRequest,
   ProduceRequestSchema,
   type Producer,
@@ -21,6 +22,7 @@ import {
   type ScannedBatch,
   toAppendRequest,
 } from "../../../src/rpc/log/produce-request.ts";
+import type { ScannedKey } from "../../../src/rpc/messages/expected-keys.ts";
 import type { ScannedOptions } from "../../../src/rpc/messages/record-options.ts";
 import { decodeRequest } from "../../../src/rpc/protobuf.ts";
 import { REQUEST_LIMITS, type RequestLimits } from "../../../src/service/limits.ts";
@@ -63,12 +65,18 @@ function toScanned(request: Decoded): ScannedBatch {
     fencingScope: request.fencingScope,
     unchangedKeys: request.unchangedKeys.length === 0 ? undefined : request.unchangedKeys,
     unchangedSince: request.unchangedSince,
+    expectedKeys: request.expectedKeys.length === 0 ? undefined : request.expectedKeys.map(toKey),
+    copyTombstones: request.copyTombstones,
     options: request.recordOptions.length === 0 ? undefined : request.recordOptions.map(toOptions),
     unknownField: request.$unknown?.[0]?.no,
     recordCount: all.length,
     byteCount: all.reduce((sum, { length }) => sum + length, 0),
     records: spansOf(all),
   };
+}
+
+function toKey({ key, lastOffset, $unknown }: ExpectedKey): ScannedKey {
+  return { key, lastOffset, ...($unknown?.[0] && { unknownField: $unknown[0].no }) };
 }
 
 function toOptions({ index, id, due, $unknown }: RecordOptions): ScannedOptions {

@@ -1,0 +1,45 @@
+import { ProglogError } from "../../base/errors.ts";
+import { partitionName } from "../../base/partitions.ts";
+import type { WholeTopic } from "../routing/whole-topic.ts";
+import { CommitPlan } from "../transactions/commit-plan.ts";
+import { untilChecked } from "../transactions/expectations.ts";
+import type { AppendRequest } from "./append.ts";
+import { auditDeletions } from "./deleted-keys.ts";
+import { acknowledgementOf, describedOf, type Produced } from "./produced.ts";
+import { afterSomeParts } from "./sub-batch.ts";
+
+/** Appends a checked batch whose records or expected keys may be in several partitions, in a transaction. */
+export async function appendAtomically(
+  { context, node, topic }: WholeTopic,
+  request: AppendRequest,
+): Promise<Produced> {
+  const { view } = node;
+  const { transactions } = view;
+  const { expected: keys = [], options, records, sharedId } = request;
+  const named = { topic: topic.name, topicId: topic.id };
+  const planned = {
+    // It selects the partition of the records without a key, which must be the same when the request is repeated.
+    id: sharedId ?? keys[0]?.key.join() ?? "",
+    appends: [{ ...named, options, records, sharedId }],
+    conditions: [],
+    expectations: [{ ...named, keys }],
+  };
+  const plan = new CommitPlan(view, planned, context.server.limits);
+  const commit = async () => {
+    const parts = await plan.parts(context);
+    const isRepeated = parts.every((part) => part.records.length === 0);
+    return isRepeated ? new Map() : await transactions.commitOnce(parts, context.writer);
+  };
+  const committing = untilChecked({ ...planned, id: `${context.startMs}` }, context, commit);
+  auditDeletions(topic.name, request, committing, context);
+  const placed = plan.recordsOf(await committing);
+  const { offset, partition = 0 } = describedOf(placed);
+  const partitionId = transactions.partitionIdOf(partitionName(topic.name, partition)) ?? 0;
+  try {
+    const described = await transactions.call(partitionId, "describeRecord", { offset });
+    return acknowledgementOf(placed, described.appendTimeUs ?? 0, described.durability);
+  } catch (thrown) {
+    if (!(thrown instanceof ProglogError)) throw thrown;
+    throw afterSomeParts(thrown, "The batch has been appended");
+  }
+}

@@ -1,0 +1,183 @@
+/* A batch that names a partitioned topic, and that no single partition can take by itself (ADR 106). */
+import { elementAt, hasReason, ProglogError } from "../../base/errors.ts";
+import { partitionName, partitionOfId, partitionOfKey } from "../../base/partitions.ts";
+import { KIB } from "../../base/units.ts";
+import { keyOf } from "../../cluster/transactions/parts.ts";
+import { type PartitionedTopic, partitionRequired } from "../../topics/records/partitioning.ts";
+import { isTombstone } from "../../topics/records/record.ts";
+import { findStreamRecords, refuseStreamRecords } from "../../topics/records/stream-records.ts";
+import type { Acknowledgement } from "../../topics/topics.ts";
+import { asksForDelay } from "../access/topic-use.ts";
+import { OBJECT_BYTES } from "../limits.ts";
+import type { Operation } from "../operation.ts";
+import type { WholeTopic } from "../routing/whole-topic.ts";
+import { SPANNED_PARTITION_BYTES } from "../service.ts";
+import { APPEND, type AppendRequest, checkOnce } from "./append.ts";
+import { partitionOfBatch } from "./append-partition.ts";
+import { appendAtomically } from "./atomic-append.ts";
+import { isDerivedId } from "./idempotency-key.ts";
+import { acknowledgementOf, type PlacedRecord, type Produced } from "./produced.ts";
+import { afterSomeParts, mayHaveWritten, renumbered, SubBatches } from "./sub-batch.ts";
+
+/** How often the records are copied on their way to the leaders, and in a transaction. */
+const [PART_COPIES, TRANSACTION_COPIES] = [2, 3];
+
+/** The least `max_record_bytes`, and the most that the server adds to a record beside its ID and its writer. */
+const [RECORD_LIMIT_MIN, ADDED_BYTES_MAX] = [KIB, 256];
+
+/** As {@link APPEND}, but the records may belong to any partitions of the topic. */
+export const PRODUCE: Operation<AppendRequest, Produced> = {
+  ...APPEND,
+
+  async serveWhole(whole, request) {
+    const { context, topic } = whole;
+    const { expected, expectedNextOffset, fencingToken, producer, unchanged } = request;
+    // Clients learn the layout from this error.
+    const refuse = () => {
+      partitionOfBatch(request, topic);
+      return partitionRequired(topic);
+    };
+    if ((producer ?? fencingToken ?? expectedNextOffset ?? unchanged) !== undefined) throw refuse();
+    const byteCount = checkOnce(request, context.server.limits);
+    const { records } = request;
+    const ofStreams = findStreamRecords(records);
+    if (ofStreams !== undefined && context.usesStreamRecords) throw refuse();
+    if (ofStreams !== undefined) refuseStreamRecords(records, ofStreams);
+    const partCount = Math.min(
+      topic.partitionCount,
+      expected ? topic.partitionCount : records.count,
+    );
+    const { items } = context;
+    await items.reserve(
+      items.bytes +
+        (expected ? TRANSACTION_COPIES : PART_COPIES) * byteCount +
+        (records.count + partCount * (topic.isByKey ? 0 : (expected?.length ?? 0))) * OBJECT_BYTES +
+        partCount * SPANNED_PARTITION_BYTES,
+    );
+    await items.takeTurn();
+    return await (expected ? appendAtomically(whole, request) : appendParts(whole, request));
+  },
+};
+
+/** Appends the records of each partition as a batch of their own. */
+async function appendParts(whole: WholeTopic, request: AppendRequest): Promise<Produced> {
+  const batches = new SubBatches(request);
+  const partitions = placeRecords(request, batches, whole.topic);
+  const parts = [...Map.groupBy(partitions.keys(), (index) => elementAt(partitions, index))];
+  const append = (partition: number, indexes: readonly number[], expectedNextOffset?: number) => {
+    const part = {
+      ...batches.of(indexes),
+      topic: request.topic,
+      expectedNextOffset,
+      copiesTombstones: expectedNextOffset === undefined,
+    };
+    return whole
+      .run(APPEND, partition, part, (attempt, own) => whole.remote.append(attempt, own))
+      .catch((thrown: unknown) => Promise.reject(renumbered(thrown, indexes)));
+  };
+  if (parts.length > 1) {
+    // A leader checks a record against the topic's settings before it checks this offset, which no partition has.
+    await whole.each(findDoubtful(whole, request, batches), (index) =>
+      append(elementAt(partitions, index), [index], Number.MAX_SAFE_INTEGER).catch((thrown) => {
+        if (!hasReason(thrown, "OFFSET_MISMATCH")) throw thrown;
+      }),
+    );
+  }
+  let mayBeDone = false;
+  const appendPart = async ([partition, indexes]: (typeof parts)[number]) => {
+    try {
+      const done = await append(partition, indexes);
+      mayBeDone = true;
+      return done;
+    } catch (thrown) {
+      mayBeDone ||= parts.length > 1 && mayHaveWritten(thrown);
+      throw thrown;
+    }
+  };
+  const done = await whole.each(parts, appendPart).catch((thrown: unknown) => {
+    if (!mayBeDone || !(thrown instanceof ProglogError)) throw thrown;
+    const effect =
+      "The records of some partitions may have been appended; repeat the request only if its records have IDs";
+    throw afterSomeParts(thrown, effect);
+  });
+  if (parts.length === 1) return elementAt(done, 0);
+  const placed: PlacedRecord[] = Array(partitions.length);
+  for (const [at, [partition, indexes]] of parts.entries())
+    place(elementAt(done, at), partition, indexes, placed);
+  const weakest =
+    done.find(({ durability }) => durability === "not-synced") ??
+    done.find(({ durability }) => durability === "synced-one");
+  const { appendTimeUs, durability } = elementAt(done, 0);
+  return {
+    ...acknowledgementOf(placed, appendTimeUs, weakest?.durability ?? durability),
+    hasLimitedGroup: done.some(({ hasLimitedGroup }) => hasLimitedGroup),
+  };
+}
+
+/**
+ * The partition of each record, which is the same when the request is repeated. Records that have neither a key nor an ID of
+ * their own stay together, with the first record that has one.
+ */
+function placeRecords(
+  { records, sharedId }: AppendRequest,
+  batches: SubBatches,
+  { partitionCount }: PartitionedTopic,
+): number[] {
+  const chosen = Array.from({ length: records.count }, (_, index) => {
+    const key = keyOf(batches.recordAt(index));
+    if (key !== undefined) return partitionOfKey(key, partitionCount);
+    const id = batches.optionsAt(index)?.id;
+    return id && !isDerivedId(id, sharedId, index) ? partitionOfId(id, partitionCount) : undefined;
+  });
+  const shared = chosen.find((partition) => partition !== undefined) ?? 0;
+  return chosen.map((partition) => partition ?? shared);
+}
+
+/** The indexes of the few records that the topic's settings would refuse if they refused any: the largest and the latest. */
+function findDoubtful(whole: WholeTopic, request: AppendRequest, batches: SubBatches): number[] {
+  const indexes = Array.from({ length: request.records.count }, (_, index) => index);
+  const highest = (valueAt: (index: number) => number, floor = 0) => {
+    const found = indexes.reduce((best, index) => (valueAt(index) > valueAt(best) ? index : best));
+    return valueAt(found) > floor ? [found] : [];
+  };
+  const sizeAt = (index: number) =>
+    batches.recordAt(index).length + Buffer.byteLength(batches.optionsAt(index)?.id ?? "");
+  const addedBytes = ADDED_BYTES_MAX + Buffer.byteLength(whole.context.writer ?? "");
+  const largest = highest(sizeAt, recordLimitOf(whole) - addedBytes);
+  const delayed = request.options?.filter(asksForDelay).map(({ index }) => index) ?? [];
+  if (delayed.length === 0) return largest;
+  return [
+    ...new Set([
+      ...largest,
+      ...highest((index) => batches.optionsAt(index)?.delayMs ?? 0),
+      ...highest((index) => batches.optionsAt(index)?.notBeforeUs ?? 0),
+      ...delayed.filter((index) => isTombstone(batches.recordAt(index))).slice(0, 1),
+    ]),
+  ];
+}
+
+/** The topic's `max_record_bytes` if this server has a replica, and otherwise the least that it can be. */
+function recordLimitOf({ node, topic }: WholeTopic): number {
+  for (let partition = 0; partition < topic.partitionCount; partition += 1) {
+    const address = { topic: partitionName(topic.name, partition) };
+    if (node.view.routePartition(address, "replica").kind === "here")
+      return node.topicOf(address).info.effectiveSettings.maxRecordBytes;
+  }
+  return RECORD_LIMIT_MIN;
+}
+
+/** Enters the positions of a part's records into those of the whole batch. */
+function place(
+  { duplicates = [], firstOffset }: Acknowledgement,
+  partition: number,
+  indexes: readonly number[],
+  into: PlacedRecord[],
+): void {
+  const originals = new Map(duplicates.map(({ index, offset }) => [index, offset]));
+  let nextOffset = firstOffset;
+  for (const [at, index] of indexes.entries()) {
+    const isDuplicate = originals.has(at);
+    into[index] = { partition, offset: originals.get(at) ?? nextOffset, isDuplicate };
+    if (!isDuplicate) nextOffset += 1;
+  }
+}
