@@ -75,6 +75,20 @@ test("a prefix is deleted after a question, and --erase leaves its records in no
   assert.match(await run("delete-keys chats --key-prefix ann/"), /has no keys with the prefix/);
 });
 
+test("the jobs of a deleted user do not run, and a dry run only counts them", async () => {
+  await run("queue create mail mailer");
+  await run("job add mail private --key ann/1");
+  const { stdout } = await server.run(
+    "delete-keys mail --key-prefix ann/ --dry-run -o json".split(" "),
+  );
+  assert.deepEqual(JSON.parse(`${stdout}`), { keyCount: "1", jobCount: "1", keepsHistory: false });
+  assert.match(
+    await run("delete-keys mail --key-prefix ann/ --yes"),
+    /1 key .*, and canceled 1 job/,
+  );
+  assert.doesNotMatch(await run("consume mail --group mailer"), /private/);
+});
+
 test("an empty or missing selection is refused", async () => {
   for (const flags of [
     [],

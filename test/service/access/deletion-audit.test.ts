@@ -85,3 +85,20 @@ test("each way to delete is logged with its caller, and without its key", async 
   );
   assert.doesNotMatch(JSON.stringify(lines), /private|cHJpdmF0/);
 });
+
+test("DeleteKeys has one entry for all partitions, and none if it only counts", async (t) => {
+  const { call, lines, token } = await startServer(t);
+  const [topic, caller] = ["wide", await token("eraser")];
+  await call("TopicService/CreateTopic", { topic, settings: { partitions: 4 } }, caller);
+  await call("GroupService/CreateGroup", { topic, group: "workers" }, caller);
+  for (const key of ["a/1", "a/2", "a/3", "a/4"])
+    await call("LogService/Produce", { topic, records: [{ key: btoa(key) }] }, caller);
+  for (const validateOnly of [true, false])
+    await call("LogService/DeleteKeys", { topic, keyPrefix: btoa("a/"), validateOnly }, caller);
+  assert.deepEqual(
+    lines.flatMap(({ caller, jobCount, keyCount, message }) =>
+      keyCount === undefined ? [] : `${message}: ${caller} ${keyCount} ${jobCount}`,
+    ),
+    ["Deleted keys: token:eraser 4 4"],
+  );
+});
