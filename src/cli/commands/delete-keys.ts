@@ -44,7 +44,7 @@ export const deleteKeysCommand = serverCommand({
   ],
   details: [
     "The server appends a tombstone for each key in every partition that has it, and cancels the keys' unfinished jobs in all consumer groups. Stop the appends to these keys first. If the command fails, run it again.",
-    "It needs the permission delete on the keys. --erase needs delete on the whole topic, or manage.",
+    "It needs the permission delete on the keys. --erase needs delete on the whole topic.",
   ],
   async call(server, input, context) {
     const topic = input.argument("TOPIC");

@@ -409,6 +409,7 @@ function neededNarrowAction(
 ): NarrowAction | undefined {
   if (needs.needs !== "topic" && needs.needs !== "sight") return undefined;
   if (needs.narrow === undefined) return undefined;
+  if (needs.needs === "topic" && needs.isNarrowOnly) return needs.narrow;
   const isWide =
     needs.needs === "topic" ? mayDo(caller, needs.action, topic) : hasWideAction(caller, topic);
   if (isWide) return undefined;
@@ -464,6 +465,7 @@ function refusalFor(
         policy !== undefined ||
         grants.allowsSomewhere(action) ||
         grants.allowsSomewhere(orAction) ||
+        (narrow === "delete" && caller.deletesAsProducer && grants.allowsSomewhere("produce")) ||
         (narrow !== undefined && actionsFor(narrow).some((one) => grants.allowsSomewhere(one)));
       const isPart = narrow !== undefined && needs.orAction === undefined;
       return mayBe ? undefined : denied(caller, action, undefined, isPart ? narrow : action);

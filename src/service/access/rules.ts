@@ -64,6 +64,8 @@ export type AccessRule =
       readonly orAction?: WideAction;
       /** The action that is enough too, if it is granted on everything that the request uses. */
       readonly narrow?: NarrowAction;
+      /** Only the narrow action is enough, because the wide one does not include it. */
+      readonly isNarrowOnly?: true;
       /** Whether the method's changes are logged. Default: those that need `manage`. */
       readonly isAudited?: boolean;
     }
@@ -136,6 +138,8 @@ const READ = { ...CONSUME, narrow: "read" } as const;
 const WORK = { ...CONSUME, narrow: "work" } as const;
 const FOLLOW = { ...READ, needs: "some topic" } as const;
 const MANAGE = { needs: "topic", action: "manage" } as const;
+/** The operation writes the audit entry, which has the counts. */
+const DELETE = { ...MANAGE, narrow: "delete", isNarrowOnly: true, isAudited: false } as const;
 const MONITOR = { needs: "server", action: "monitor" } as const;
 const ADMIN = { needs: "server", action: "admin" } as const;
 export const PEER = { needs: "peer" } as const;
@@ -159,8 +163,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.v1.LogService/ConsumeStream": READ,
   "proglog.v1.LogService/GetLatest": READ,
   "proglog.v1.LogService/ListKeys": READ,
-  // It writes its own audit entry, which has the counts.
-  "proglog.v1.LogService/DeleteKeys": { ...MANAGE, narrow: "delete", isAudited: false },
+  "proglog.v1.LogService/DeleteKeys": DELETE,
 
   // Each subscription is checked as a ConsumeStream.
   "proglog.v1.FollowService/Follow": FOLLOW,
