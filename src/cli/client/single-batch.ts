@@ -1,4 +1,3 @@
-import type { KeyPlace } from "../../client-core/key-deletion.ts";
 import { WEB_RANDOM } from "../../client-core/random.ts";
 import type { EncodedBatch } from "../../client-core/records.ts";
 import { SystemClock } from "../../platform/runtime.ts";
@@ -9,7 +8,7 @@ import { newProducerId, openProducer } from "./producers.ts";
 /** Appends one batch exactly once. @throws the error of the last call */
 export async function appendBatch(
   server: ServerConnection,
-  { name, topicId }: KeyPlace,
+  { name, topicId }: { readonly name: string; readonly topicId: number },
   batch: EncodedBatch,
 ): Promise<void> {
   const open = async () => ({
