@@ -68,6 +68,9 @@ export interface DeletionScope {
 
 const CHECKSUM_BYTES = 4;
 
+/** It leaves room to add to a count. */
+const COUNT_MAX = 2 ** 48;
+
 export function writeResumeToken(progress: Progress, scope: DeletionScope): string {
   const writer = new ByteWriter();
   PROGRESS.write(writer, progress);
@@ -85,11 +88,17 @@ export function readResumeToken(token: string, scope: DeletionScope): Progress {
     const reader = new ByteReader(bytes);
     const progress = PROGRESS.read(reader);
     const isIntact = reader.u32() === checksumOf(content, scope) && reader.remaining === 0;
-    if (isIntact && progress.places.every(({ stage }) => stage <= ERASURE)) return progress;
+    if (isIntact && isPossible(progress)) return progress;
   } catch (thrown) {
     if (!(thrown instanceof MalformedBytesError)) throw thrown;
   }
   throw invalidResumeToken();
+}
+
+/** A caller can compute the checksum of a token, so its numbers are checked too. */
+function isPossible({ keyCount, jobCount, places }: Progress): boolean {
+  const counts = [keyCount, jobCount, ...places.map(({ listedCount }) => listedCount)];
+  return Math.max(...counts) <= COUNT_MAX && places.every(({ stage }) => stage <= ERASURE);
 }
 
 export function invalidResumeToken() {
