@@ -37,6 +37,19 @@ func (r encodedRecord) key() []byte {
 	return key
 }
 
+// deletionField is the number of the field of the message Record that marks a tombstone.
+const deletionField = 5
+
+func (r encodedRecord) deletesKey() bool {
+	for rest := r.bytes; ; {
+		number, _, size := protowire.ConsumeField(rest)
+		if size < 0 || number == deletionField {
+			return size > 0 && len(r.key()) > 0
+		}
+		rest = rest[size:]
+	}
+}
+
 // entry is one pending append.
 type entry struct {
 	encodedRecord

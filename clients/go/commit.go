@@ -26,17 +26,8 @@ func (b *backoff) afterConflict() time.Duration {
 
 // commit sends a transaction that has ended. settlement may be nil.
 func (tx *Tx) commit(ctx context.Context, settlement *pb.TransactionSettlement) *Error {
-	for _, e := range tx.expectations {
-		if err := tx.reads.expect(ctx, e); err != nil {
-			// The expected offset may stem from a read that is outdated.
-			if conflict := tx.checkReads(ctx); isConflict(conflict) {
-				return conflict
-			}
-			return err
-		}
-	}
 	// A single read is linearizable, and checking it would need more than a grant on its keys.
-	if count, _ := tx.reads.status(); len(tx.outputs) == 0 && settlement == nil && count < 2 {
+	if count, _ := tx.reads.status(); len(tx.outputs)+len(tx.expectations) == 0 && settlement == nil && count < 2 {
 		return nil
 	}
 	outputs := slices.Clone(tx.outputs)
@@ -48,7 +39,7 @@ func (tx *Tx) commit(ctx context.Context, settlement *pb.TransactionSettlement) 
 	}
 	appends, order := appendsOf(outputs)
 	response, err := tx.sendAppends(ctx, &pb.CommitRequest{
-		Appends: appends, Settlement: settlement, SkipDuplicates: tx.skipsDuplicates,
+		Appends: appends, Expectations: tx.expected(), Settlement: settlement, SkipDuplicates: tx.skipsDuplicates,
 	})
 	if err != nil {
 		return err
@@ -75,10 +66,16 @@ func (tx *Tx) sendAppends(ctx context.Context, request *pb.CommitRequest) (*pb.C
 		}
 		// A topic with one partition has no NAME~0, so the request is repeated with NAME.
 		isRenamed := false
-		for _, item := range request.Appends {
-			if topic, isFirst := strings.CutSuffix(item.Topic, "~0"); isFirst && item.Topic == err.Metadata["topic"] {
-				item.Topic, isRenamed = topic, true
+		rename := func(name *string) {
+			if topic, isFirst := strings.CutSuffix(*name, "~0"); isFirst && *name == err.Metadata["topic"] {
+				*name, isRenamed = topic, true
 			}
+		}
+		for _, item := range request.Appends {
+			rename(&item.Topic)
+		}
+		for _, item := range request.Expectations {
+			rename(&item.Topic)
 		}
 		if !isRenamed {
 			return nil, err
@@ -86,13 +83,17 @@ func (tx *Tx) sendAppends(ctx context.Context, request *pb.CommitRequest) (*pb.C
 	}
 }
 
-// findResults finds the records of a commit whose response was lost. Those of a key that was read are its first after
-// that read. The commit has succeeded, so a failure only leaves the positions unknown.
+// findResults finds the records of a commit whose response was lost. Those of a key that was read or expected are its
+// first after that read or offset. The commit has succeeded, so a failure only leaves the positions unknown.
 func (tx *Tx) findResults(ctx context.Context, outputs []output, results []Appended) {
-	for _, state := range tx.reads.conditions() {
+	states := tx.reads.conditions()
+	for _, e := range tx.expectations {
+		states = append(states, keyState{topic: e.topic, name: e.topic.name, key: string(e.key), since: uint64(e.lastOffset + 1)})
+	}
+	for _, state := range states {
 		var own []int
 		for at, o := range outputs {
-			if string(o.record.Key) == state.key && o.topic.mayOverlap(state.place()) {
+			if string(o.record.Key) == state.key && o.topic.mayOverlap(state.place()) && results[at].Offset < 0 {
 				own = append(own, at)
 			}
 		}
@@ -100,6 +101,10 @@ func (tx *Tx) findResults(ctx context.Context, outputs []output, results []Appen
 			continue
 		}
 		records, _, err := tx.reads.reader().history(ctx, state.place(), []byte(state.key), state.since)
+		// A key that was expected to have no record may have had some before a tombstone.
+		if state.since == 0 && slices.ContainsFunc(records, func(r *StoredRecord) bool { return r.Tombstone }) {
+			continue
+		}
 		records = records[:min(len(records), len(own))]
 		isOwn := func(at int, record *StoredRecord) bool {
 			return record.ID == outputs[at].options.GetId() && bytes.Equal(record.Value, outputs[at].record.Value)
@@ -129,11 +134,7 @@ func (tx *Tx) checkReads(ctx context.Context) *Error {
 func appendsOf(outputs []output) (items []*pb.TransactionAppend, order []int) {
 	var indexes [][]int
 	for index, o := range outputs {
-		name := o.topic.name
-		if o.topic.partition != anyPartition {
-			name = partitionName(name, o.topic.partition)
-		}
-		at := len(items) - 1
+		name, at := o.topic.chosenName(), len(items)-1
 		for at >= 0 && !outputs[indexes[at][0]].topic.mayOverlap(o.topic) {
 			at--
 		}
@@ -148,6 +149,24 @@ func appendsOf(outputs []output) (items []*pb.TransactionAppend, order []int) {
 		items[at].Records, indexes[at] = append(items[at].Records, o.record), append(indexes[at], index)
 	}
 	return items, slices.Concat(indexes...)
+}
+
+func (t *Topic) chosenName() string {
+	if t.partition == anyPartition {
+		return t.name
+	}
+	return partitionName(t.name, t.partition)
+}
+
+func (tx *Tx) expected() (items []*pb.KeyExpectation) {
+	for _, e := range tx.expectations {
+		key := &pb.ExpectedKey{Key: e.key}
+		if e.lastOffset != NoRecord {
+			key.LastOffset = new(uint64(e.lastOffset))
+		}
+		items = append(items, &pb.KeyExpectation{Topic: e.topic.chosenName(), Keys: []*pb.ExpectedKey{key}})
+	}
+	return items
 }
 
 func (tx *Tx) conditions() (items []*pb.KeyCondition) {
@@ -207,7 +226,8 @@ func (tx *Tx) repeat(ctx context.Context, request *pb.CommitRequest, response *p
 		}
 		err := tx.client.transport.once(ctx, c)
 		// These refusals also hold for an earlier attempt that is still in the network.
-		if err == nil || isConflict(err) || !err.MayBeDone && (err.Reason == ReasonLeaseLost || err.Reason == ReasonDuplicateRecord) {
+		if err == nil || !err.MayBeDone &&
+			(err.Reason.isFailedCondition() || err.Reason == ReasonLeaseLost || err.Reason == ReasonDuplicateRecord) {
 			return err
 		}
 		isUnknown = isUnknown || err.MayBeDone && hasEffect

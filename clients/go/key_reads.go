@@ -23,6 +23,15 @@ type keyState struct {
 	isPartial bool
 }
 
+// stateAt returns the state of a response. partition is nil if the topic has only one.
+func (t *Topic) stateAt(partition *uint32, topicID, since uint64) keyState {
+	s := keyState{topic: t, name: t.name, topicID: topicID, since: since}
+	if partition != nil {
+		s.name, s.partition = partitionName(t.name, int(*partition)), int(*partition)
+	}
+	return s
+}
+
 // place returns the handle of the state's partition.
 func (s keyState) place() *Topic {
 	if s.name == s.topic.name {
@@ -34,6 +43,7 @@ func (s keyState) place() *Topic {
 // keyReader reads keys for a transaction.
 type keyReader interface {
 	// states gives a state for each key, or in a topic that is partitioned by client for each key in each partition.
+	// Only the one with the key's latest record then has a last record.
 	states(ctx context.Context, topic *Topic, keys [][]byte) ([]keyState, *Error)
 	// history reads the records of a key in one partition, from an offset on.
 	history(ctx context.Context, topic *Topic, key []byte, from uint64) ([]*StoredRecord, keyState, *Error)
@@ -41,44 +51,19 @@ type keyReader interface {
 
 type serverReader struct{}
 
-func (r serverReader) states(ctx context.Context, topic *Topic, keys [][]byte) (states []keyState, _ *Error) {
-	found, err := topic.snapshot(ctx, keys)
-	if err == nil {
-		for at, key := range keys {
-			states = append(states, keyState{
-				topic: topic, key: string(key), name: found.name, partition: found.partition,
-				topicID: found.topicID, since: found.readOffset, last: found.records[at],
-			})
-		}
-		return states, nil
-	}
-	parts := map[int][][]byte{}
-	if layout := layoutOf(err); layout != nil && topic.partition == anyPartition {
-		for partition := range layout.count {
-			parts[partition] = keys
-		}
-	} else if err.Reason == ReasonKeysSpanPartitions {
-		count, _ := strconv.Atoi(err.Metadata["partitionCount"])
-		for _, key := range keys {
-			partition := partitionOf(key, "", max(count, 1))
-			parts[partition] = append(parts[partition], key)
+func (serverReader) states(ctx context.Context, topic *Topic, keys [][]byte) (states []keyState, _ *Error) {
+	found, err := topic.lookUp(ctx, keys, false)
+	for _, s := range found.snapshots {
+		for _, at := range s.numbers {
+			state := s.keyState
+			state.key = string(keys[at])
+			if last := found.records[at]; last != nil && last.Partition == s.partition {
+				state.last = last
+			}
+			states = append(states, state)
 		}
 	}
-	if len(parts) < 2 {
-		return nil, err
-	}
-	for partition, part := range parts {
-		source := topic
-		if err.Reason == ReasonPartitionRequired {
-			source = topic.Partition(partition)
-		}
-		more, err := r.states(ctx, source, part)
-		if err != nil {
-			return nil, err
-		}
-		states = append(states, more...)
-	}
-	return states, nil
+	return states, err
 }
 
 func (serverReader) history(
@@ -88,7 +73,7 @@ func (serverReader) history(
 	defer done()
 	request := &pb.ConsumeRequest{
 		Key: key, MaxRecords: pageRecordsMax, Consistency: pb.ReadConsistency_READ_CONSISTENCY_LINEARIZABLE,
-		Start: &pb.ConsumeRequest_Offset{Offset: from}, RequireUncompacted: true,
+		Start: &pb.ConsumeRequest_Offset{Offset: from}, RequireUncompacted: true, OnePartition: true,
 	}
 	retrier := &retrier{client: topic.client}
 	var page *pb.ConsumeResponse
@@ -103,12 +88,8 @@ func (serverReader) history(
 	if err := topic.inChosenPartition(consume); err != nil {
 		return nil, keyState{}, err
 	}
-	state := keyState{
-		topic: topic, key: string(key), name: topic.name, partition: int(page.GetPartition()), topicID: page.TopicId,
-	}
-	if page.Partition != nil {
-		state.name = partitionName(topic.name, state.partition)
-	}
+	state := topic.stateAt(page.Partition, page.TopicId, 0)
+	state.key = string(key)
 	for end := page.HighWatermark; ; {
 		for _, record := range page.Records {
 			state.last = decodeRecord(record, state.partition)
@@ -147,4 +128,19 @@ func (r givenReader) history(
 		state.last = own[len(own)-1]
 	}
 	return slices.DeleteFunc(own, func(record *StoredRecord) bool { return uint64(record.Offset) < from }), state, nil
+}
+
+// check does for a test what the server does with an expectation.
+func (r givenReader) check(e expectation) *Error {
+	_, state, _ := r.history(context.Background(), e.topic, e.key, 0)
+	offset, metadata := int64(NoRecord), map[string]string{"topic": e.topic.name}
+	if state.last != nil {
+		offset, metadata["lastOffset"] = state.last.Offset, strconv.FormatInt(state.last.Offset, 10)
+	}
+	if offset == e.lastOffset || e.lastOffset == NoRecord && state.last.Tombstone {
+		return nil
+	}
+	return refusal(ReasonOffsetMismatch, metadata,
+		"cannot commit the transaction: key %.100q of topic %q has the last offset %d, but %d was expected",
+		e.key, e.topic.name, offset, e.lastOffset)
 }

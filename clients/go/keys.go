@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"strconv"
 
 	"example.com/proglog/internal/pb"
 )
@@ -12,128 +11,101 @@ import (
 // callKeysMax limits the keys of one request, and so those of a transaction.
 const callKeysMax = 1000
 
-// snapshot holds the latest records of some keys in one partition, as they were at one moment.
-type snapshot struct {
-	records    []*StoredRecord
-	readOffset uint64
-	topicID    uint64
-	partition  int
-	// name is that of the partition, or of the topic if it has only one.
-	name string
-}
-
 // Latest returns the latest record of each key, in the order of keys. The record is nil for a key that has none.
 //
-// Each partition is read as of one moment during the call. The result may have only a part of a concurrent transaction
-// on several partitions, which [Tx.Latest] prevents. In a topic that is partitioned by client, Latest searches all
-// partitions for the records with the latest append times.
+// The partitions are read at different moments during the call, so the result may have only a part of a concurrent
+// transaction, which [Tx.Latest] prevents. In a topic that is partitioned by client, Latest searches all partitions for
+// the records with the latest append times.
 func (t *Topic) Latest(ctx context.Context, keys ...[]byte) ([]*StoredRecord, error) {
-	found, err := t.snapshot(ctx, keys)
-	// Only a later request of a long list of keys gets the second reason.
-	if err != nil && t.partition == anyPartition &&
-		(err.Reason == ReasonKeysSpanPartitions || err.Reason == ReasonWrongPartition) {
-		if count, _ := strconv.Atoi(err.Metadata["partitionCount"]); count > 1 && count <= partitionsMax {
-			return t.latestOfEach(ctx, keys, count)
-		}
-	}
-	layout := layoutOf(err)
-	if layout == nil {
-		return found.records, err.orNil()
-	}
-	records := make([]*StoredRecord, len(keys))
-	for partition := range layout.count {
-		found, err := t.readLatest(ctx, partitionName(t.name, partition), layout.topicID, keys)
-		if hasGrown(err) {
-			return t.Latest(ctx, keys...)
-		}
-		if err != nil {
-			return nil, err.inPartition(t.name, partition)
-		}
-		for at, record := range found.records {
-			if record != nil && (records[at] == nil || !record.Time.Before(records[at].Time)) {
-				records[at] = record
-			}
-		}
-	}
-	return records, nil
+	found, err := t.lookUp(ctx, keys, false)
+	return found.records, err.orNil()
 }
 
-// latestOfEach reads each key in its own partition of a topic that is partitioned by key.
-func (t *Topic) latestOfEach(ctx context.Context, keys [][]byte, count int) ([]*StoredRecord, error) {
-	groups, places := make([][][]byte, count), make([][]int, count)
-	for at, key := range keys {
-		partition := max(partitionOf(key, "", count), 0)
-		groups[partition], places[partition] = append(groups[partition], key), append(places[partition], at)
-	}
-	records := make([]*StoredRecord, len(keys))
-	err := inParallel(ctx, count, func(ctx context.Context, partition int) *Error {
-		found, err := t.readLatest(ctx, partitionName(t.name, partition), 0, groups[partition])
-		if err != nil {
-			return err.inPartition(t.name, partition)
-		}
-		for index, at := range places[partition] {
-			records[at] = found.records[index]
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	return records, nil
+// snapshot is the state of one partition from which keys were read.
+type snapshot struct {
+	// keyState has no key and no record.
+	keyState
+	// numbers has the indexes of those keys.
+	numbers []int
 }
 
-func (t *Topic) snapshot(ctx context.Context, keys [][]byte) (found snapshot, err *Error) {
+// lookup holds the latest record of each of some keys.
+type lookup struct {
+	records   []*StoredRecord
+	snapshots []snapshot
+}
+
+func (t *Topic) lookUp(ctx context.Context, keys [][]byte, isOnePartition bool) (found lookup, _ *Error) {
 	if err := cmp.Or(t.err, checkKeys(keys...)); err != nil {
-		return found, err
+		return lookup{}, err
 	}
-	err = t.inChosenPartition(func(name string) *Error {
-		found, err = t.readLatest(ctx, name, 0, keys)
-		return err
-	})
-	return found, err
-}
-
-func (t *Topic) readLatest(ctx context.Context, name string, topicID uint64, keys [][]byte) (snapshot, *Error) {
 	ctx, done := until(ctx, t.client.life)
 	defer done()
 	retrier := &retrier{client: t.client}
-	request := &pb.GetLatestRequest{Topic: name, TopicId: topicID}
-	var found snapshot
+	request := &pb.GetLatestRequest{OnePartition: isOnePartition}
 	// A response has as many results as fit.
 	for len(found.records) < len(keys) {
 		rest := keys[len(found.records):]
 		request.Keys = rest[:min(len(rest), callKeysMax)]
 		var response pb.GetLatestResponse
-		c := &call{method: "LogService/GetLatest", leaderOf: request.Topic, request: request, response: &response}
-		err := retrier.do(ctx, c)
-		if err == nil && (len(response.Results) == 0 || len(response.Results) > len(request.Keys)) {
-			message := "cannot read the latest records: the response has the wrong number of results"
-			err = &Error{Code: "internal", Message: message}
-		}
-		if err != nil && err.Reason == ReasonOffsetOutOfRange && request.ReadOffset != nil {
-			// A deletion, compaction or retention has passed the snapshot.
-			found.records, request.ReadOffset = nil, nil
+		err := t.inChosenPartition(func(name string) *Error {
+			request.Topic = name
+			return retrier.do(ctx, &call{method: "LogService/GetLatest", leaderOf: name, request: request, response: &response})
+		})
+		switch {
+		case err == nil:
+		case request.ReadOffset != nil && (err.Reason == ReasonOffsetOutOfRange || hasGrown(err)):
+			// A deletion, compaction, retention or growth has passed the snapshot.
+			found, request = lookup{}, &pb.GetLatestRequest{OnePartition: isOnePartition}
 			continue
+		default:
+			return lookup{}, err.withOutcome(false)
 		}
-		if err != nil {
-			return snapshot{}, err.withOutcome(false)
+		if len(response.Results) == 0 || len(response.Results) > len(request.Keys) {
+			message := "cannot read the latest records: the response has the wrong number of results"
+			return lookup{}, &Error{Code: "internal", Message: message}
 		}
-		found.readOffset, found.topicID = response.ReadOffset, response.TopicId
-		found.partition = int(response.GetPartition())
-		request.ReadOffset, request.TopicId = &response.ReadOffset, response.TopicId
-		if response.Partition != nil {
-			request.Topic = partitionName(t.name, found.partition)
+		// The remaining keys are read from the same snapshot if they are known to belong to its partition.
+		isKnown := response.Partition == nil || t.partition != anyPartition || len(keys) <= callKeysMax
+		if request.ReadOffset == nil && len(response.Snapshots) == 0 && isKnown {
+			request.ReadOffset, request.TopicId = &response.ReadOffset, response.TopicId
 		}
-		found.name = request.Topic
-		for _, result := range response.Results {
-			var record *StoredRecord
-			if result.Record != nil {
-				record = decodeRecord(result.Record, found.partition)
-			}
-			found.records = append(found.records, record)
-		}
+		found.add(t, &response)
 	}
 	return found, nil
+}
+
+// decodeMerged decodes a record of a response that may cover several partitions. Otherwise the response names its own.
+func decodeMerged(record *pb.ConsumedRecord, ofResponse uint32) *StoredRecord {
+	return decodeRecord(record, int(cmp.Or(record.GetPartition(), ofResponse)))
+}
+
+// add takes the next response.
+func (l *lookup) add(t *Topic, response *pb.GetLatestResponse) {
+	first := len(l.records)
+	var all []int
+	for _, result := range response.Results {
+		var record *StoredRecord
+		if result.Record != nil {
+			record = decodeMerged(result.Record, response.GetPartition())
+		}
+		all, l.records = append(all, len(l.records)), append(l.records, record)
+	}
+	if len(response.Snapshots) == 0 {
+		l.snapshots = append(l.snapshots, snapshot{t.stateAt(response.Partition, response.TopicId, response.ReadOffset), all})
+	}
+	for _, part := range response.Snapshots {
+		s := snapshot{keyState: t.Partition(int(part.Partition)).stateAt(&part.Partition, part.TopicId, part.ReadOffset)}
+		if len(part.KeyNumbers) == 0 {
+			s.numbers = all
+		}
+		for _, number := range part.KeyNumbers {
+			if int(number) < len(all) {
+				s.numbers = append(s.numbers, first+int(number))
+			}
+		}
+		l.snapshots = append(l.snapshots, s)
+	}
 }
 
 // Transact performs an atomic read-modify-write on 1 to 1,000 keys. It passes the latest record of each key to decide,
@@ -159,7 +131,7 @@ func (t *Topic) Transact(
 	}
 	conflicts := conflictTimeout{}
 	for {
-		found, err := t.snapshot(ctx, owned)
+		found, err := t.lookUp(ctx, owned, true)
 		if layout := layoutOf(err); layout != nil {
 			return nil, layout.required(t.name, "run Transact")
 		} else if err != nil {
@@ -169,7 +141,7 @@ func (t *Topic) Transact(
 		if decideErr != nil || len(records) == 0 {
 			return nil, decideErr
 		}
-		results, err := t.appendIfUnchanged(ctx, records, owned, found)
+		results, err := t.appendIfUnchanged(ctx, records, owned, found.snapshots[0].keyState)
 		if err == nil || !err.Reason.isFailedCondition() {
 			return results, err.orNil()
 		}
@@ -180,15 +152,15 @@ func (t *Topic) Transact(
 }
 
 func (t *Topic) appendIfUnchanged(
-	ctx context.Context, records []Record, keys [][]byte, since snapshot,
+	ctx context.Context, records []Record, keys [][]byte, read keyState,
 ) (results []Appended, err *Error) {
 	encoded, done := make([]encodedRecord, len(records)), make([]AppendDone, len(records))
 	for at := 0; at < len(records) && err == nil; at++ {
 		encoded[at], done[at], err = t.prepare(ctx, records[at])
 	}
 	if err == nil {
-		e := &entry{encodedRecord: encoded[0], partition: since.partition, conditional: &conditional{
-			more: encoded[1:], unchangedKeys: keys, unchangedSince: &since.readOffset, topicID: since.topicID,
+		e := &entry{encodedRecord: encoded[0], partition: read.partition, conditional: &conditional{
+			more: encoded[1:], unchangedKeys: keys, unchangedSince: &read.since, topicID: read.topicID,
 			isPlaced: t.partition == anyPartition,
 		}}
 		results, err = t.appendEntry(ctx, e)

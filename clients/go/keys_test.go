@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/proto"
 
 	"example.com/proglog/internal/pb"
@@ -74,16 +75,120 @@ func TestListContinuesAfterACancellation(t *testing.T) {
 func TestPageContinuesOverEmptyResponses(t *testing.T) {
 	p, topic := newProxiedTopic(t, 1)
 	appendKeys(t, topic, "a", "b", "c")
+	var stalled sync.Map
 	p.answer.Store(new(func(method string, body []byte) proto.Message {
 		var request pb.ConsumeRequest
-		if method != "Consume" || proto.Unmarshal(body, &request) != nil || request.GetOffset() < 2 {
+		if method != "Consume" || proto.Unmarshal(body, &request) != nil || request.Cursor == "" {
 			return nil
 		}
-		return &pb.ConsumeResponse{Filtered: true, ResumeOffset: request.GetOffset() - 1}
+		if _, isRepeated := stalled.LoadOrStore(request.Cursor, true); isRepeated {
+			return nil
+		}
+		return &pb.ConsumeResponse{Cursor: request.Cursor}
 	}))
 	page, err := topic.ReadPage(t.Context(), 2)
-	if err != nil || len(page.Records) != 1 || page.Older != "" {
-		t.Errorf("got %+v, and the error %v", page, err)
+	must(t, err)
+	stalled.Clear()
+	last, err := topic.ReadPage(t.Context(), 2, BeforeCursor(page.Older))
+	if err != nil || len(page.Records) != 2 || len(last.Records) != 1 || last.Older != "" {
+		t.Errorf("got %+v and %+v, and the error %v", page, last, err)
+	}
+}
+
+func TestKeysAreListedInTheirOrder(t *testing.T) {
+	_, topic := newProxiedTopic(t, 3)
+	appendKeys(t, topic, "d", "b", "e", "a", "c")
+	got := ""
+	for token := ""; got == "" || token != ""; got += "|" {
+		list, err := topic.ListKeys(t.Context(), InKeyOrder(), StartAfter([]byte("a")), Limit(2), WithPageToken(token))
+		must(t, err)
+		for record, err := range list.Records(t.Context()) {
+			must(t, err)
+			got += string(record.Key)
+		}
+		token = list.NextPageToken
+	}
+	if got != "bc|de|" {
+		t.Errorf("got %s", got)
+	}
+}
+
+func TestALookUpNeedsSeveralResponses(t *testing.T) {
+	client, base := newTopic(t)
+	ctx, topic := t.Context(), client.Topic(base.name+"-large")
+	must(t, topic.Ensure(ctx, TopicSettings{Partitions: new(2)}))
+	var keys, own [][]byte
+	for at := range 10 {
+		key := fmt.Append(nil, at)
+		appended, err := topic.Append(ctx, Record{Key: key, Value: make([]byte, 500_000)})
+		must(t, err)
+		if keys = append(keys, key); appended.Partition == 1 {
+			own = append(own, key, key, key)
+		}
+	}
+	for _, keys := range [][][]byte{keys, own} {
+		found, err := topic.Latest(ctx, keys...)
+		must(t, err)
+		isOwn := func(r *StoredRecord, key []byte) bool {
+			return string(r.Key) == string(key) && r.Partition == partitionOf(key, "", 2)
+		}
+		if !slices.EqualFunc(found, keys, isOwn) {
+			t.Errorf("got other records than those of %q", keys)
+		}
+	}
+	// The last key is in a later response, and must have a condition too.
+	runs := 0
+	must(t, client.Transaction(ctx, func(tx *Tx) error {
+		_, err := tx.Latest(ctx, topic, keys...)
+		if runs++; runs == 1 {
+			appendKeys(t, topic, "9")
+		}
+		return err
+	}))
+	if runs != 2 {
+		t.Errorf("the transaction ran %d times", runs)
+	}
+}
+
+func TestADeletionContinuesWithItsTokens(t *testing.T) {
+	p, topic := newProxiedTopic(t, 1)
+	reasons := []Reason{ReasonDeletionPending, ReasonNoQuorum, ReasonErasurePending, ReasonTopicNotFound}
+	sent := make(chan string, len(reasons))
+	p.refuse.Store(new(func(method string, body []byte) error {
+		var request pb.DeleteKeysRequest
+		if method != "DeleteKeys" || proto.Unmarshal(body, &request) != nil {
+			return nil
+		}
+		sent <- request.ResumeToken
+		reason, code := reasons[len(sent)-1], connect.CodeUnavailable
+		metadata := map[string]string{"resumeToken": fmt.Sprint(len(sent)), "outcome": "unknown"}
+		if reason == ReasonTopicNotFound {
+			code, metadata = connect.CodeNotFound, nil
+		}
+		info, _ := proto.Marshal(&pb.ErrorInfo{Reason: string(reason), Metadata: metadata})
+		return connect.NewError(code, "").WithDetail(&connect.ErrorDetail{Type: "google.rpc.ErrorInfo", Value: info})
+	}))
+	_, err := topic.DeleteKeys(t.Context(), WithKey([]byte("k")))
+	if failure, _ := errors.AsType[*Error](err); len(sent) != 4 || <-sent+<-sent+<-sent+<-sent != "123" || !failure.MayBeDone {
+		t.Errorf("got %#v", err)
+	}
+}
+
+func TestOnlyTombstonesWithoutAPartitionAreCopied(t *testing.T) {
+	client, topic := newTopic(t)
+	ctx, gone, kept := t.Context(), []byte("gone"), []byte("kept")
+	must(t, topic.AddPartitions(ctx, 2, PartitionByClient))
+	own := partitionOf(gone, "", 2)
+	appendKeys(t, topic.Partition(1-own), "gone", "kept")
+	for range 10 {
+		topic.AppendAsync(ctx, Record{Key: gone, Tombstone: true})
+		topic.Partition(own).AppendAsync(ctx, Record{Key: kept, Tombstone: true})
+	}
+	must(t, client.Flush(ctx))
+	list, err := topic.ListKeys(ctx)
+	must(t, err)
+	if keys := keysIn(t, list.Records(ctx)); !slices.Equal(keys, []string{"kept"}) {
+		t.Errorf("got %q", keys)
 	}
 }
 

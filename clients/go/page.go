@@ -46,126 +46,62 @@ func (t *Topic) ReadPage(ctx context.Context, limit int, options ...ReadOption) 
 	}
 	ctx, done := until(ctx, t.client.life)
 	defer done()
-	for {
-		var page Page
-		if err = r.locate(ctx); err == nil {
-			page, err = r.readPage(ctx, limit)
+	var page Page
+	retrier := t.client.retrier(false)
+	fetch := func(ctx context.Context, cursor string, count int) ([]*StoredRecord, string, *Error) {
+		request := &pb.ConsumeRequest{
+			Key: r.key, KeyIsPrefix: r.isPrefix, Cursor: cursor, MaxRecords: int32(count), MaxBytes: windowBytesMin,
+			Direction: pb.ReadDirection_READ_DIRECTION_NEWEST_FIRST,
 		}
-		if err == nil {
-			return page, nil
-		} else if !hasGrown(err) {
-			return Page{}, err.withOutcome(false)
+		// Only a page from the end needs to know the true one.
+		if cursor == "" && r.from.offset != nil {
+			request.Start = &pb.ConsumeRequest_Offset{Offset: *r.from.offset}
+		} else if cursor == "" {
+			request.Consistency = pb.ReadConsistency_READ_CONSISTENCY_LINEARIZABLE
 		}
-		if r.feeds = nil; r.from.cursor != nil {
-			r.from.cursor = r.from.cursor.extended(layoutOf(err))
+		var response pb.ConsumeResponse
+		err := t.inChosenPartition(func(name string) *Error {
+			request.Topic = name
+			return retrier.do(ctx, &call{method: "LogService/Consume", request: request, response: &response})
+		})
+		if err != nil {
+			return nil, "", err.withOutcome(false)
 		}
-	}
-}
-
-// locate creates the feeds of a page, and sets the base of the mark to the position at which it begins.
-func (r *reading) locate(ctx context.Context) *Error {
-	c := r.from.cursor
-	if c != nil && len(c.positions) > 1 {
-		return r.startAtCursor(ctx, c)
-	}
-	f := &feed{retrier: r.client.retrier(false), shareBytes: pagesBytes}
-	var end position
-	err := r.inChosenPartition(func(name string) (err *Error) {
-		if f.request = r.newRequest(name, FromEnd()); c != nil {
-			f.request.TopicId = c.topicID
+		if page.Cursor = cmp.Or(page.Cursor, response.StartCursor); response.AtEnd {
+			response.Cursor = ""
 		}
-		end, err = f.probe(ctx)
-		return err
-	})
-	switch l := layoutOf(err); {
-	case err == nil:
-		if r.from.offset != nil {
-			end = position{isSet: true, offset: *r.from.offset}
-		}
-		r.feeds, r.mark.base = []*feed{f}, cmp.Or(c, &cursor{topicID: f.request.TopicId, positions: []position{end}})
-		return nil
-	case l == nil || hasGrown(err):
-		return err
-	case c != nil:
-		return r.refuseSingle(c, l)
-	case r.from.offset != nil:
-		return l.required(r.name, "read before an offset")
-	default:
-		r.addFeeds(&cursor{topicID: l.topicID, positions: make([]position, l.count)}, anyPartition)
+		return decodePage(response.Records, response.GetPartition()), response.Cursor, nil
 	}
-	return inParallel(ctx, len(r.feeds), func(ctx context.Context, at int) (err *Error) {
-		r.feeds[at].request.Start = &pb.ConsumeRequest_LastRecords{}
-		if r.mark.base.positions[at], err = r.feeds[at].probe(ctx); err != nil {
-			return err.inPartition(r.name, at)
-		}
-		return nil
-	})
-}
-
-// probe returns the position at which the feed's request starts, and ties the feed to the partition that responds. It
-// reads forwards, because a backward read does not tell at which offset it has begun.
-func (f *feed) probe(ctx context.Context) (position, *Error) {
-	f.request.MaxRecords = 1
-	response, err := f.consume(ctx)
-	if err != nil {
-		return position{}, err
+	start := ""
+	if r.from.cursor != nil {
+		start = r.from.cursor.String()
 	}
-	f.partition, f.request.TopicId = int(response.GetPartition()), response.TopicId
-	start := position{f.slot, true, response.ResumeOffset, response.CleanOffset}
-	if len(response.Records) > 0 {
-		start.offset = response.Records[0].Offset
+	if page.Records, page.Older, err = fillPage(ctx, start, limit, fetch); err != nil {
+		return Page{}, err
 	}
-	return start, nil
-}
-
-func (r *reading) readPage(ctx context.Context, limit int) (Page, *Error) {
-	start := r.mark.base
-	var descents []*descent
-	for _, f := range r.feeds {
-		descents = append(descents, r.descend(f, limit))
-	}
-	merged, page := mergeNewestFirst(r.name, descents), Page{Cursor: start.String()}
-	for len(page.Records) < limit {
-		record, err := merged.next(ctx)
-		if err != nil || record == nil {
-			return page, err
-		}
-		page.Records = append(page.Records, record)
-	}
-	if err := merged.fill(ctx); err != nil || len(merged.ready) == 0 {
-		return page, err
-	}
-	older := &cursor{topicID: start.topicID, positions: make([]position, len(start.positions))}
-	for _, d := range merged.ready {
-		slot := min(d.partition, len(older.positions)-1)
-		older.positions[slot] = position{slot, true, d.records[0].Offset + 1, 0}
-	}
-	page.Older = older.String()
 	return page, nil
 }
 
-// descend reads a partition backwards from its position in the mark.
-func (r *reading) descend(f *feed, limit int) *descent {
-	start := r.mark.base
-	at := start.positions[f.slot]
-	d := &descent{partition: f.partition, hasMore: at.offset > 0 || !at.isSet && start.timeUs > 0}
-	d.fetch = func(ctx context.Context) (err *Error) {
-		if !at.isSet {
-			f.request = r.resume(f.request.Topic, start, f.slot)
-			at, err = f.probe(ctx)
-			return err
+// pageSource fetches up to count records at a cursor or page token. It may return none although more follow. next is
+// empty at the end.
+type pageSource func(ctx context.Context, at string, count int) (_ []*StoredRecord, next string, _ *Error)
+
+// fillPage fetches limit records, or all that remain. next is set only if another record is known to follow.
+func fillPage(ctx context.Context, at string, limit int, fetch pageSource) (page []*StoredRecord, next string, _ *Error) {
+	for {
+		records, next, err := fetch(ctx, at, max(limit-len(page), 1))
+		if err != nil || len(page) == limit && len(records) > 0 {
+			return page, at, err
 		}
-		f.request.Start = &pb.ConsumeRequest_Offset{Offset: at.offset}
-		f.request.Direction = pb.ReadDirection_READ_DIRECTION_NEWEST_FIRST
-		f.request.Consistency = pb.ReadConsistency_READ_CONSISTENCY_UNSPECIFIED
-		f.request.CleanOffset, f.request.IncludeOpenTransactions = 0, false
-		// One more record shows whether the page is the last.
-		f.request.MaxRecords = int32(limit + 1)
-		response, err := f.consume(ctx)
-		if err == nil {
-			d.records, d.hasMore, at.offset = response.Records, response.ResumeOffset > 0, response.ResumeOffset
+		if page, at = append(page, records...), next; at == "" {
+			return page, "", nil
 		}
-		return err
 	}
-	return d
+}
+
+func decodePage(records []*pb.ConsumedRecord, ofResponse uint32) (decoded []*StoredRecord) {
+	for _, record := range records {
+		decoded = append(decoded, decodeMerged(record, ofResponse))
+	}
+	return decoded
 }

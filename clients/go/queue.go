@@ -24,10 +24,8 @@ type partitionQueue struct {
 	appender  *appender
 	layout    *layout
 	partition int
-	// producer, copiers and bulkDeadline belong to the goroutine. The rest is guarded by the appender's lock.
+	// producer and bulkDeadline belong to the goroutine. The rest is guarded by the appender's lock.
 	producer *producer
-	// copiers append the copies of tombstones, by partition.
-	copiers []*producer
 	// bulkDeadline is one timeout after the last success. The entries of an AppendAll do not expire before it.
 	bulkDeadline time.Time
 	waiting      []*entry
@@ -69,10 +67,6 @@ func (q *partitionQueue) run() {
 		round := q.take()
 		if len(round) == 0 {
 			return
-		}
-		if err := q.copyTombstones(round); err != nil {
-			q.refuse(round[0], round[1:], err)
-			continue
 		}
 		if len(round) > 1 {
 			round = q.producer.stream(round, q.acknowledge)
@@ -120,7 +114,9 @@ func (q *partitionQueue) take() (round []*batch) {
 				break
 			}
 		}
-		if last == nil || len(last.entries) >= q.recordsMax || last.size+len(e.bytes) > batchBytesMax {
+		reach := q.reachOf(e)
+		isFull := last == nil || len(last.entries) >= q.recordsMax || last.size+len(e.bytes) > batchBytesMax
+		if isFull || last.reach|reach == ownPartition|allPartitions {
 			if len(round) == roundBatchesMax {
 				break
 			}
@@ -128,6 +124,7 @@ func (q *partitionQueue) take() (round []*batch) {
 			round = append(round, last)
 		}
 		last.entries, last.size, last.deadline = append(last.entries, e), last.size+len(e.bytes), e.deadline
+		last.reach |= reach
 		e.isTaken = true
 		count++
 	}
@@ -139,6 +136,26 @@ func (q *partitionQueue) take() (round []*batch) {
 		a.findLayout()
 	}
 	return round
+}
+
+// tombstoneReach tells where tombstones apply in a topic that is partitioned by client (ADR 105). The server copies all
+// tombstones of a batch or none, so a batch must not have both kinds.
+type tombstoneReach uint8
+
+const (
+	ownPartition tombstoneReach = 1 << iota
+	allPartitions
+)
+
+// reachOf returns 0 unless the entry is such a tombstone.
+func (q *partitionQueue) reachOf(e *entry) tombstoneReach {
+	switch {
+	case q.layout.isByKey || q.layout.count == 1 || !e.deletesKey():
+		return 0
+	case e.partition == anyPartition:
+		return allPartitions
+	}
+	return ownPartition
 }
 
 // expired is the error of an entry that was not sent in time: that of the batches before it, if they have failed.

@@ -187,9 +187,11 @@ type reading struct {
 	// onPause is called before the read waits, and returns false to stop it. isSettled is true if no page is expected soon.
 	onPause func(isSettled bool) bool
 
-	// limit and place are for ListKeys.
-	limit int
-	place *listPlace
+	// These are for ListKeys.
+	limit      int
+	order      pb.KeyOrder
+	startAfter []byte
+	pageToken  string
 
 	// erases is for DeleteKeys.
 	erases bool
@@ -269,8 +271,8 @@ func (r *reading) newRequest(name string, from Position) *pb.ConsumeRequest {
 	case from.timeUs != nil:
 		request.Start = &pb.ConsumeRequest_AppendTimeUnixUs{AppendTimeUnixUs: *from.timeUs}
 	}
-	// A tail, and a page before a given position, need not know the true end.
-	if hasPosition := r.from.cursor != nil || r.from.offset != nil; !r.follows && !(r.method == "ReadPage" && hasPosition) {
+	// A tail need not know the true end.
+	if !r.follows {
 		request.Consistency = pb.ReadConsistency_READ_CONSISTENCY_LINEARIZABLE
 	}
 	return request

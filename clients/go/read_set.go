@@ -3,10 +3,8 @@ package proglog
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"sync"
 )
 
@@ -80,9 +78,9 @@ func (s *readSet) note(ctx context.Context, err *Error, states ...keyState) *Err
 	if s.states == nil {
 		s.states = map[topicKey][]keyState{}
 	}
-	names := map[string]bool{}
+	snapshots := map[[2]uint64]bool{}
 	for _, state := range states {
-		names[state.name] = true
+		snapshots[[2]uint64{state.topicID, state.since}] = true
 		id := topicKey{state.topic.name, state.key}
 		if at := slices.IndexFunc(s.states[id], state.hasPlaceOf); at < 0 {
 			s.states[id] = append(s.states[id], state)
@@ -90,7 +88,7 @@ func (s *readSet) note(ctx context.Context, err *Error, states ...keyState) *Err
 			s.states[id][at] = state
 		}
 	}
-	s.snapshotCount += len(names)
+	s.snapshotCount += len(snapshots)
 	return nil
 }
 
@@ -123,14 +121,20 @@ func (s *readSet) read(ctx context.Context, topic *Topic, keys ...[]byte) (map[s
 
 func (s *readSet) history(ctx context.Context, topic *Topic, key []byte, from uint64) ([]*StoredRecord, *Error) {
 	records, state, err := s.reader().history(ctx, topic, key, from)
-	if layoutOf(err) == nil || topic.partition != anyPartition {
+	layout := layoutOf(err)
+	if layout == nil || topic.partition != anyPartition {
 		return records, s.note(ctx, err, state)
 	}
-	found, err := s.read(ctx, topic, key)
-	if err != nil {
-		return nil, err
+	// One look-up of all partitions would not show whether several have the key.
+	var states []keyState
+	for partition := range layout.count {
+		found, err := s.read(ctx, topic.Partition(partition), key)
+		if err != nil {
+			return nil, err
+		}
+		states = append(states, found[string(key)]...)
 	}
-	last, err := soleRecordOf(found[string(key)])
+	last, err := soleRecordOf(states)
 	if err != nil {
 		return nil, err
 	}
@@ -138,50 +142,12 @@ func (s *readSet) history(ctx context.Context, topic *Topic, key []byte, from ui
 		return s.history(ctx, topic.Partition(last.Partition), key, from)
 	}
 	// These reads fail if a partition may have lost the whole history.
-	for _, state := range found[string(key)] {
+	for _, state := range states {
 		if _, err := s.history(ctx, topic.Partition(state.partition), key, 0); err != nil {
 			return nil, err
 		}
 	}
 	return nil, nil
-}
-
-type expectation struct {
-	topic      *Topic
-	key        []byte
-	lastOffset int64
-}
-
-func (s *readSet) expect(ctx context.Context, e expectation) *Error {
-	states := s.statesOf(e.topic, e.key)
-	if len(states) != 1 || states[0].isPartial || states[0].topic.partition != e.topic.partition {
-		found, err := s.read(ctx, e.topic, e.key)
-		if err != nil {
-			return err
-		}
-		states = found[string(e.key)]
-	}
-	last, err := soleRecordOf(states)
-	if err != nil {
-		return err
-	}
-	offset, metadata := int64(NoRecord), map[string]string{"topic": e.topic.name}
-	if last != nil {
-		offset, metadata["lastOffset"] = last.Offset, strconv.FormatInt(last.Offset, 10)
-	}
-	if offset == e.lastOffset || e.lastOffset == NoRecord && last.Tombstone {
-		return nil
-	}
-	return refusal(ReasonOffsetMismatch, metadata,
-		"cannot commit the transaction: key %.100q of topic %q has %s, but %s was expected",
-		e.key, e.topic.name, describeLast(offset), describeLast(e.lastOffset))
-}
-
-func describeLast(offset int64) string {
-	if offset == NoRecord {
-		return "no record"
-	}
-	return fmt.Sprintf("a last record at offset %d", offset)
 }
 
 // renew reads the keys again, and moves their conditions to the end of their partitions. It fails if one has changed,

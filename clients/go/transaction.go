@@ -38,6 +38,12 @@ type Tx struct {
 // NoRecord is the last offset of a key that has no record, or that has been deleted. See [Tx.Expect].
 const NoRecord = -1
 
+type expectation struct {
+	topic      *Topic
+	key        []byte
+	lastOffset int64
+}
+
 type output struct {
 	topic   *Topic
 	record  *pb.Record
@@ -164,8 +170,8 @@ func (tx *Tx) Expect(topic *Topic, key []byte, lastOffset int64) error {
 		return tx.fail(invalid("cannot expect the last offset %d: expected an offset or NoRecord", lastOffset))
 	}
 	e := expectation{topic, bytes.Clone(key), lastOffset}
-	if _, isGiven := tx.reads.reader().(givenReader); isGiven {
-		return tx.reads.expect(context.Background(), e).orNil()
+	if given, isGiven := tx.reads.reader().(givenReader); isGiven {
+		return given.check(e).orNil()
 	}
 	return tx.change(func() { tx.expectations, tx.isUsed = append(tx.expectations, e), true }).orNil()
 }

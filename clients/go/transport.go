@@ -425,6 +425,11 @@ func (t *transport) inTurn(ctx context.Context, c *call, count int) *Error {
 			return nil
 		}
 		mayBeDone = mayBeDone || err.MayBeDone
+		// A repetition without the token would lose the counts.
+		if request, ok := c.request.(*pb.DeleteKeysRequest); ok && err.Metadata["resumeToken"] != "" {
+			request.ResumeToken = err.Metadata["resumeToken"]
+			return err.withOutcome(mayBeDone)
+		}
 		if told == nil || err.Reason != "" || !err.isUnavailable() || ctx.Err() != nil {
 			told = err
 		}
@@ -488,7 +493,9 @@ func (r *retrier) do(ctx context.Context, c *call) *Error {
 		mayBeFailover := r.isPatient && err.Code == "deadline_exceeded" && time.Since(start) < startTime
 		// An idle connection may be closed just when a call begins.
 		expectsServer := !r.isStarting.Load() || mayBeFailover || isFirst && err.MayBeDone
-		mayRetry := err.Retryable && expectsServer && !(c.isUnsafe && mayBeDone)
+		// DeleteKeys continues these with a new timeout.
+		isPending := err.Reason == ReasonDeletionPending || err.Reason == ReasonErasurePending
+		mayRetry := err.Retryable && expectsServer && !(c.isUnsafe && mayBeDone) && !isPending
 		delay := delays.next()
 		if !mayRetry || !r.isPatient && time.Until(c.end) < delay {
 			return reported.withOutcome(mayBeDone)

@@ -13,7 +13,8 @@ type keyFields struct {
 	KeyPrefix                                       *string
 	IsFilterMissing, KeepsID, IsStaged, Erase       bool
 	PageSize                                        *int
-	PageToken                                       string
+	PageToken, Order                                string
+	StartAfter                                      *string
 	Until                                           *struct{ Offset, TimeMs *int64 }
 	Before                                          json.RawMessage
 	ReportsCaughtUp, OmitValues, Pauses, WritesBack bool
@@ -77,6 +78,12 @@ func (r *request) listKeys(ctx context.Context, topic *proglog.Topic) (object, e
 	if r.OmitValues {
 		options = append(options, proglog.OmitValues())
 	}
+	if r.Order == "key" {
+		options = append(options, proglog.InKeyOrder())
+	}
+	if r.StartAfter != nil {
+		options = append(options, proglog.StartAfter([]byte(*r.StartAfter)))
+	}
 	if r.PageSize != nil {
 		options = append(options, proglog.Limit(*r.PageSize))
 	}
@@ -101,7 +108,7 @@ func (r *request) deleteKeys(ctx context.Context, topic *proglog.Topic) (object,
 		options = append(options, proglog.Erase())
 	}
 	deleted, err := topic.DeleteKeys(ctx, options...)
-	return object{"count": deleted.Count, "keepsHistory": deleted.KeepsHistory}, err
+	return object{"count": deleted.Count, "canceledJobs": deleted.CanceledJobs, "keepsHistory": deleted.KeepsHistory}, err
 }
 
 func describeErasure(status *proglog.PartitionStatus) object {
