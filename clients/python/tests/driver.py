@@ -309,7 +309,7 @@ async def append_all(topic: Any, request: Json) -> Json:
 
 
 def options_of(request: Json, *names: str) -> Json:
-    own = {"keyPrefix": "key_prefix", "omitValues": "omit_values"}
+    own = {"keyPrefix": "key_prefix", "omitValues": "omit_values", "startAfter": "start_after"}
     given = [name for name in ("key", "keyPrefix", "partition", *names) if name in request]
     options = {own.get(name, name): request[name] for name in given}
     if request.get("isFilterMissing"):
@@ -384,7 +384,9 @@ async def read_page(topic: Any, request: Json) -> Json:
 
 async def list_keys(topic: Any, request: Json) -> Json:
     page = {"limit": request.get("pageSize"), "page_token": request.get("pageToken")}
-    keys = await resolve(topic.list_keys(**options_of(request, "omitValues"), **page))
+    keys = await resolve(
+        topic.list_keys(**options_of(request, "omitValues", "order", "startAfter"), **page)
+    )
     if request.get("pauses"):
         await ask(request, {"cursor": keys.cursor})
     return {
@@ -622,7 +624,11 @@ async def perform_on_topic(log: Any, request: Json) -> Any:
             return await list_keys(topic, request)
         case "deleteKeys":
             deleted = await resolve(topic.delete_keys(**options_of(request, "erase")))
-            return {"count": deleted.count, "keepsHistory": deleted.keeps_history}
+            return {
+                "count": deleted.count,
+                "canceledJobs": deleted.canceled_jobs,
+                "keepsHistory": deleted.keeps_history,
+            }
         case "latest":
             records = await resolve(topic.latest(request["keys"]))
             return {"records": [from_record(record) for record in records]}

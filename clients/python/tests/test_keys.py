@@ -11,7 +11,7 @@ from proglog import Log, LogError, NewRecord, Topic, aio
 from proglog._arguments import to_micros
 from proglog._cursor import Cursor, format_cursor
 from proglog._gen.log_service_pb2 import ConsumeRequest
-from proglog._gen.record_pb2 import READ_CONSISTENCY_UNSPECIFIED, READ_DIRECTION_NEWEST_FIRST
+from proglog._gen.record_pb2 import READ_CONSISTENCY_UNSPECIFIED
 from proglog._transport import Transport
 
 
@@ -47,19 +47,69 @@ def test_value_type_applies_unless_values_are_omitted(log: Log, topic: Topic) ->
 
 def test_page_continues_over_empty_responses(topic: Topic, monkeypatch: pytest.MonkeyPatch) -> None:
     topic.append_all(["a", "b", "c"])
-    answered: set[int] = set()
+    answered: set[str] = set()
 
-    def stall(request: Any, response: Any) -> None:
-        if request.direction == READ_DIRECTION_NEWEST_FIRST:
-            del response.records[1 if request.offset in answered else 0 :]
-            response.resume_offset = request.offset - len(response.records)
-            answered.add(request.offset)
+    def stall(request: ConsumeRequest, response: Any) -> None:
+        if request.cursor not in answered:
+            del response.records[:]
+            response.cursor, response.at_end = response.start_cursor, False
+            answered.add(request.cursor)
 
     intercept(monkeypatch, stall)
     page = topic.read_page(limit=2)
     assert [one.text() for one in page.records] == ["c", "b"]
     last = topic.read_page(before=page.older)
     assert ([one.text() for one in last.records], last.older) == (["a"], None)
+
+
+def test_keys_are_listed_in_their_order(partitioned: Topic) -> None:
+    partitioned.append_all(NewRecord("v", key=key) for key in "dbeac")
+    first = partitioned.list_keys(order="key", start_after="a", limit=2)
+    rest = partitioned.list_keys(order="key", start_after="a", page_token=first.next_page_token)
+    assert [[one.key for one in part] for part in (first, rest)] == [[b"b", b"c"], [b"d", b"e"]]
+    with pytest.raises(ValueError, match="order must be"):
+        partitioned.list_keys(order="oldest")  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize("partitioning", ["key", "client"])
+def test_look_up_needs_several_responses(log: Log, partitioning: Any) -> None:
+    topic = log.create_topic(uuid.uuid4().hex, partitions=2, partitioning=partitioning)
+    keys = [b"%d" % n for n in range(20)]
+    topic.append_all(NewRecord(bytes(500_000 if len(key) == 1 else 1), key=key) for key in keys)
+    found = topic.latest(keys)
+    assert [one and one.key for one in found] == keys
+    own = [one.key for one in found[:10] if one and one.partition == 1] * 3
+    assert [one and (one.key, one.partition) for one in topic.latest(own)] == [(k, 1) for k in own]
+
+
+def test_deletion_continues_with_tokens(topic: Topic, monkeypatch: pytest.MonkeyPatch) -> None:
+    reasons = ["DELETION_PENDING", "NO_QUORUM", "ERASURE_PENDING", "TOPIC_NOT_FOUND"]
+    sent: list[str] = []
+
+    async def fail(_: Transport, __: str, request: Any, *rest: Any, **named: Any) -> None:
+        sent.append(request.resume_token)
+        reason, metadata = reasons.pop(0), {"resumeToken": str(len(sent))}
+        is_first, has_more = len(sent) == 1, bool(reasons)
+        raise LogError(
+            "", "unavailable", reason, metadata, is_retryable=has_more, may_be_done=is_first
+        )
+
+    monkeypatch.setattr(Transport, "attempt", fail)
+    with pytest.raises(LogError) as raised:
+        topic.delete_keys(key="k")
+    assert (sent, raised.value.may_be_done) == (["", "1", "2", "3"], True)
+
+
+def test_only_tombstones_without_a_partition_are_copied(log: Log) -> None:
+    topic = log.create_topic(uuid.uuid4().hex, partitions=2, partitioning="client")
+    own = topic.append("v", key="gone").partition
+    for key in ("gone", "kept"):
+        topic.append("v", key=key, partition=1 - own)
+    for _ in range(10):
+        topic.submit(NewRecord.tombstone("gone"))
+        topic.submit(NewRecord.tombstone("kept"), partition=own)
+    log.flush()
+    assert [one.key for one in topic.list_keys()] == [b"kept"]
 
 
 def test_page_resolves_the_time_of_unread_partitions(log: Log) -> None:

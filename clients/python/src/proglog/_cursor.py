@@ -4,7 +4,6 @@ c POSITION - POSITION - ... - [TIME _] TOPIC_ID        POSITION = [OFFSET [_ CLE
 """
 
 import functools
-import operator
 import re
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol
@@ -17,7 +16,6 @@ type Position = tuple[int, int] | None
 _DIGITS = "0123456789abcdefghijklmnopqrstuvwxyz"
 _PAIR = r"[0-9a-z]{1,11}(?:_[0-9a-z]{1,11})?"
 _CURSOR = re.compile(rf"c(?:(?:{_PAIR})?-){{1,1024}}{_PAIR}")
-_PAGE_TOKEN = re.compile(r"((?:[0-9a-z]{1,11}-)*[0-9a-z]{1,11})\.(.*)")
 
 
 class Cursor(NamedTuple):
@@ -103,28 +101,6 @@ def cursor_covers(cursor: str, record: Positioned) -> bool:
     at = record.partition or 0
     position = positions[at] if at < len(positions) else None
     return position is not None and position[0] > offset
-
-
-def format_page_token(cursor: Cursor, befores: Sequence[int]) -> str | None:
-    """Return BEFORE - BEFORE - ... . CURSOR, or None at the end of a list.
-
-    Each partition has a `ListKeysRequest.before_offset`, or 0 if it has no more keys.
-    """
-    return f"{'-'.join(map(_digits, befores))}.{format_cursor(cursor)}" if any(befores) else None
-
-
-def parse_page_token(token: object) -> tuple[Cursor, Sequence[int]]:
-    if not isinstance(token, str):
-        raise TypeError(f"page_token must be a str, not {type(token).__name__}")
-    expected = "page_token must be the whole next_page_token of a list"
-    if found := _PAGE_TOKEN.fullmatch(token):
-        cursor = parse_cursor(found[2], expected)
-        befores = [int(digits, 36) for digits in found[1].split("-")]
-        ends = [position[0] if position else -1 for position in cursor.positions]
-        fits = len(ends) == len(befores) and all(map(operator.le, befores, ends, strict=True))
-        if fits and any(befores):
-            return cursor, befores
-    raise ValueError(f"{expected}, not {token[:40]!r}")
 
 
 # Successive cursors differ in one of up to 1,024 positions.

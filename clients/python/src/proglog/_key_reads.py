@@ -7,13 +7,11 @@ from ._errors import LogError
 from ._gen.log_service_pb2 import ConsumeResponse
 from ._gen.record_pb2 import READ_CONSISTENCY_LINEARIZABLE
 from ._keys import Keys
-from ._partitions import Layout, call_partition, partition_name
+from ._partitions import call_partition, partition_name
 from ._records import Record
 from ._selection import CONSUME, OMITTED, Selection
-from ._tasks import gather
 from ._transport import Transport
 
-_SEARCHES_MAX = 8
 _PAGE_RECORDS_MAX = 10_000
 
 
@@ -47,38 +45,19 @@ class KeyState(NamedTuple):
 
 class ServerReads:
     async def states(self, source: Source, keys: Sequence[bytes]) -> list[KeyState]:
-        """A topic that is partitioned by client gives a state for each key in each partition."""
-        parts: dict[int | None, list[bytes]] = {}
-        try:
-            found = await source.reader.begin(keys, source.partition)
-        except LogError as error:
-            if error.reason == "PARTITION_REQUIRED" and source.partition is None:
-                return await self._search(source, keys, Layout.of(source.topic, error).count)
-            if error.reason != "KEYS_SPAN_PARTITIONS":
-                raise
-            layout = Layout(source.topic, count=int(error.metadata["partitionCount"]))
-            for key in keys:
-                parts.setdefault(layout.partition_of(key, None), []).append(key)
-            if len(parts) == 1:
-                raise
-            return await self._read_all([(source, part) for part in parts.values()])
-        return [
-            KeyState(source, key, found.partition, found.topic_id, found.offset or 0, last)
-            for key, last in zip(keys, found.records, strict=True)
-        ]
+        """A topic that is partitioned by client gives a state for each key in each partition.
 
-    async def _search(self, source: Source, keys: Sequence[bytes], count: int) -> list[KeyState]:
-        return await self._read_all([(source._replace(partition=n), keys) for n in range(count)])
-
-    async def _read_all(self, parts: Sequence[tuple[Source, Sequence[bytes]]]) -> list[KeyState]:
-        states: list[KeyState] = []
-        rest = iter(parts)
-
-        async def read() -> None:
-            for source, keys in rest:
-                states.extend(await self.states(source, keys))
-
-        await gather(read() for _ in range(_SEARCHES_MAX))
+        Only the one with the key's latest record then has a last record.
+        """
+        found = await source.reader.look_up(keys, source.partition)
+        is_spread = len({one.partition for one in found.snapshots}) > 1
+        states = []
+        for partition, topic_id, offset, numbers in found.snapshots:
+            own = source._replace(partition=partition) if is_spread else source
+            for at in numbers:
+                record = found.records[at]
+                last = record if record and record.partition == (partition or 0) else None
+                states.append(KeyState(own, keys[at], partition, topic_id, offset, last))
         return states
 
     async def history(
@@ -124,6 +103,22 @@ class GivenReads:
         records = self.records.get(source.topic, [])
         last = next((one for one in reversed(records) if one.key == key), None)
         return KeyState(source, key, None, 0, len(records), last)
+
+    def check(self, source: Source, key: bytes, offset: int | None) -> None:
+        """Do for a test what the server does with an expectation."""
+        last = self.state(source, key).last
+        found = last.offset if last else None
+        if found == offset or (offset is None and last and last.is_deletion):
+            return
+        has, expected = (
+            "no record" if n is None else f"a last record at offset {n}" for n in (found, offset)
+        )
+        message = (
+            f"Cannot commit the transaction: key {key[:100].decode(errors='replace')!r} of topic "
+            f'"{source.topic}" has {has}, but {expected} was expected'
+        )
+        metadata = {"topic": source.topic} | ({} if found is None else {"lastOffset": str(found)})
+        raise LogError(message, "failed_precondition", "OFFSET_MISMATCH", metadata)
 
     async def states(self, source: Source, keys: Sequence[bytes]) -> list[KeyState]:
         return [self.state(source, key) for key in keys]

@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Iterable, Sequence
 
 from ._errors import LogError
 from ._key_reads import GivenReads, KeyState, ServerReads, Source
+from ._partitions import Layout
 from ._records import Record
 
 
@@ -40,11 +41,15 @@ class ReadSet:
         except LogError as error:
             if error.reason != "PARTITION_REQUIRED" or source.partition is not None:
                 raise
+            count = Layout.of(source.topic, error).count
         else:
             self.snapshot_count += 1
             self._add(state)
             return records
-        states = (await self._read(source, [key]))[key]
+        states: list[KeyState] = []
+        # One look-up of all partitions would not show whether several have the key.
+        for partition in range(count):
+            states += (await self._read(source._replace(partition=partition), [key]))[key]
         last = _sole_record(states)
         if last is None:
             # These reads fail if a partition may have lost the whole history.
@@ -52,12 +57,6 @@ class ReadSet:
                 await self.history(state.source, key, 0)
             return []
         return await self.history(source._replace(partition=last.partition), key, start)
-
-    async def expect(self, source: Source, key: bytes, offset: int | None) -> None:
-        states = self._states_of(source.topic, key)
-        if len(states) != 1 or states[0].is_partial or states[0].source != source:
-            states = (await self._read(source, [key]))[key]
-        check_last(states, offset)
 
     async def renew(self) -> bool:
         """Move the conditions to the end of their partitions, unless a key has changed."""
@@ -84,7 +83,7 @@ class ReadSet:
 
     async def _read(self, source: Source, keys: Sequence[bytes]) -> dict[bytes, list[KeyState]]:
         states = await self._noting_outage(self.reads.states(source, keys))
-        self.snapshot_count += len({state.partition for state in states})
+        self.snapshot_count += len({(state.partition, state.since) for state in states})
         found: dict[bytes, list[KeyState]] = {key: [] for key in keys}
         for state in states:
             found[state.key].append(state)
@@ -104,24 +103,6 @@ class ReadSet:
             if error.is_retryable:
                 self.outage = error
             raise
-
-
-def check_last(states: Sequence[KeyState], offset: int | None) -> None:
-    """Raise OFFSET_MISMATCH unless the last record of the states' key has this offset."""
-    last = _sole_record(states)
-    found = last.offset if last else None
-    if found == offset or (offset is None and last and last.is_deletion):
-        return
-    has, expected = (
-        "no record" if one is None else f"a last record at offset {one}" for one in (found, offset)
-    )
-    topic = states[0].source.topic
-    message = (
-        f'Cannot commit the transaction: key {_shown(states[0].key)} of topic "{topic}" has {has}, '
-        f"but {expected} was expected"
-    )
-    metadata = {"topic": topic} | ({} if found is None else {"lastOffset": str(found)})
-    raise LogError(message, "failed_precondition", "OFFSET_MISMATCH", metadata)
 
 
 def _newest(states: Iterable[KeyState]) -> KeyState | None:

@@ -21,7 +21,7 @@ from ._client import Client
 from ._cron import Cron
 from ._errors import LogError
 from ._gen import group_service_pb2 as pb
-from ._keys import Snapshot
+from ._keys import Lookup
 from ._records import NewRecord, Record
 from ._tasks import Stopped, until_true
 from ._transport import Outage
@@ -129,7 +129,7 @@ class Scheduler:
             self._last = self._due
         self._outage = None
 
-    async def _read_key(self) -> Snapshot:
+    async def _read_key(self) -> Lookup:
         try:
             return await self._keys.begin([self._key], None)
         except LogError as error:

@@ -11,10 +11,11 @@ from typing import NamedTuple
 from ._conflict_timeout import ConflictTimeout
 from ._errors import LogError, to_report, with_outcome
 from ._gen import transaction_service_pb2 as pb
+from ._gen.log_service_pb2 import ExpectedKey
 from ._gen.record_pb2 import ConsumedRecord
 from ._key_reads import GivenReads, Source
 from ._partitions import partition_name
-from ._read_set import ReadSet, check_last
+from ._read_set import ReadSet
 from ._reasons import IS_FAILED_CONDITION
 from ._records import NewRecord, Record, encode_batch
 from ._tasks import Backoff
@@ -133,8 +134,8 @@ class Staging:
     def check_given(self) -> None:
         """Compare the expectations with the records that a test has given."""
         if isinstance(reads := self._read_set.reads, GivenReads):
-            for source, key, offset in self.expectations:
-                check_last([reads.state(source, key)], offset)
+            for expectation in self.expectations:
+                reads.check(*expectation)
 
     def _outputs_of(self, topic: str, partition: int | None) -> list[Output]:
         return [one for one in self.outputs if one.may_overlap(topic, partition)]
@@ -155,14 +156,15 @@ class Staging:
         settlement: pb.TransactionSettlement | None = None,
         timeout: ConflictTimeout | None = None,
     ) -> None:
-        await self._check_expectations(timeout)
         # A single read is linearizable, and checking it would need more than a grant on its keys.
-        if not self.outputs and settlement is None and self._read_set.snapshot_count < 2:
+        has_work = self.outputs or self.expectations or settlement is not None
+        if not has_work and self._read_set.snapshot_count < 2:
             return
         self.outputs = [self._placed(one) for one in self.outputs]
         items = self._items()
         request = pb.CommitRequest(
             appends=map(_encode, items),
+            expectations=(_encode_expectation(*one) for one in self.expectations),
             settlement=settlement,
             skip_duplicates=self.skips_duplicates,
         )
@@ -173,7 +175,9 @@ class Staging:
             except LogError as error:
                 # A topic with one partition has no NAME~0, so the request is repeated with NAME.
                 name = error.metadata.get("topic", "")
-                misnamed = [a for a in request.appends if a.topic == name and name.endswith("~0")]
+                named: list[pb.TransactionAppend | pb.KeyExpectation]
+                named = [*request.appends, *request.expectations]
+                misnamed = [one for one in named if one.topic == name and name.endswith("~0")]
                 if error.reason != "TOPIC_NOT_FOUND" or error.may_be_done or not misnamed:
                     raise
                 for item in misnamed:
@@ -215,16 +219,6 @@ class Staging:
             if is_conflict(error) or error.is_retryable:
                 return error
         return None
-
-    async def _check_expectations(self, timeout: ConflictTimeout | None) -> None:
-        try:
-            for expectation in self.expectations:
-                await self._read_set.expect(*expectation)
-        except LogError:
-            # The expected offset may stem from a read that is outdated.
-            if (conflict := await self.check_reads(timeout)) and is_conflict(conflict):
-                raise conflict from None
-            raise
 
     def _placed(self, output: Output) -> Output:
         """The server sends a tombstone to every partition that may have its key."""
@@ -282,15 +276,23 @@ class Staging:
         ]
 
     async def _find_results(self) -> None:
-        """After a lost response, the records of a key that was read are its first since then."""
-        for state in self._read_set.conditions:
-            source = state.source._replace(partition=state.partition)
+        """After a lost response, a key's records are its first since its read or expectation."""
+        starts = [
+            (one.source._replace(partition=one.partition), one.key, one.since)
+            for one in self._read_set.conditions
+        ]
+        starts += ((s, key, 0 if last is None else last + 1) for s, key, last in self.expectations)
+        for source, key, since in starts:
             outputs = self._outputs_of(source.topic, source.partition)
-            if not (own := [one for one in outputs if one.record.key == state.key]):
+            own = [one for one in outputs if one.record.key == key and one.result.offset is None]
+            if not own:
                 continue
             # The commit has succeeded, so a failure only leaves the positions unknown.
             with contextlib.suppress(LogError):
-                records, _ = await self._read_set.reads.history(source, state.key, state.since)
+                records, _ = await self._read_set.reads.history(source, key, since)
+                # A key that was expected to have no record may have had some before a tombstone.
+                if since == 0 and any(one.is_deletion for one in records):
+                    continue
                 found = [(one.id, one.value) for one in records[: len(own)]]
                 if found != [(one.record.id, one.record.value) for one in own]:
                     continue
@@ -304,6 +306,11 @@ def _encode(item: Sequence[Output]) -> pb.TransactionAppend:
     return pb.TransactionAppend(
         topic=name, records=batch.records, record_options=batch.record_options
     )
+
+
+def _encode_expectation(source: Source, key: bytes, offset: int | None) -> pb.KeyExpectation:
+    name = _name(source.topic, source.partition)
+    return pb.KeyExpectation(topic=name, keys=[ExpectedKey(key=key, last_offset=offset)])
 
 
 async def _repeat(

@@ -24,7 +24,7 @@ from ._cron import Cron
 from ._errors import LogError
 from ._handles import Handle, Root, TopicHandle
 from ._key_deletion import DeletedKeys, KeyDeletion
-from ._key_list import Listing
+from ._key_list import KeyOrder, Listing
 from ._logging import Logger
 from ._middleware import Middleware, appending, to_middleware
 from ._page import Page, PageRead
@@ -481,24 +481,30 @@ class Topic[V = Any](TopicHandle[V]):
         self,
         *,
         key_prefix: Data = OMITTED,
+        order: KeyOrder = "newest",
+        start_after: Data | None = None,
         omit_values: bool = False,
         partition: int | None = None,
         limit: int | None = None,
         page_token: str | None = None,
     ) -> KeyList[V]:
-        """List the latest record of each key that is not deleted, most recent first.
+        """List the latest record of each key that is not deleted.
 
         The list shows the keys as they were at the call, and fetches its pages as you iterate. If
         compaction passes it meanwhile, it fails with OFFSET_OUT_OF_RANGE.
 
         Args:
             key_prefix: Lists only the keys that begin with this.
+            order: "newest" begins with the most recent record, and "key" sorts by the keys' bytes.
+            start_after: With `order="key"`, lists only the keys above this one.
             omit_values: The records have empty values, to which `value_type` is not applied.
             limit: Lists one page of 1 to 1,000 keys, and sets `next_page_token`.
-            page_token: Continues a list with the same prefix and partition, as of the same cursor.
+            page_token: Continues a list with the same prefix, order and partition.
         """
         selection = Selection(self.name, OMITTED, key_prefix, partition)
-        listing = Listing(self._client.transport, selection, omit_values, limit, page_token)
+        listing = Listing(
+            self._client.transport, selection, order, start_after, omit_values, limit, page_token
+        )
         return KeyList(self, listing, self._client.call(listing.open()).result())
 
     def delete_keys(
@@ -511,13 +517,14 @@ class Topic[V = Any](TopicHandle[V]):
     ) -> DeletedKeys:
         """Delete a key, or all keys with a prefix, in every partition that has them.
 
-        Stop the appends to these keys first. The call is not atomic. If it fails, repeat it.
+        Their unfinished jobs are canceled. Stop the appends to these keys first. The call is not
+        atomic. If it fails, repeat it.
 
         Args:
             erase: Erases the records now, and waits until no replica has them in any file. This
                 needs the permission `delete` on the whole topic. In a topic that keeps the history
                 of deleted keys, it fails with ERASURE_OFF.
-            erase_timeout: Limits that wait. The erasure continues after it.
+            erase_timeout: Limits such a call. After ERASURE_PENDING, the erasure continues.
         """
         transport = self._client.transport
         deletion = KeyDeletion(transport, self.name, key, key_prefix, erase, erase_timeout)
@@ -528,8 +535,8 @@ class Topic[V = Any](TopicHandle[V]):
     ) -> list[Record[V] | None]:
         """Return the latest record of each key, or None for a key without one.
 
-        Each partition is read as of one moment during the call. The result may have only a part of
-        a concurrent transaction on several partitions, which `Transaction.latest` prevents.
+        The partitions are read at different moments during the call, so the result may have only a
+        part of a concurrent transaction, which `Transaction.latest` prevents.
         """
         work = self._appender.keys.latest(to_keys(keys, 0), to_partition(partition))
         return typed(self._client.call(work).result(), self._codec)

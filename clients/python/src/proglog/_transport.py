@@ -23,6 +23,7 @@ from ._connections import (
     to_origin,
 )
 from ._errors import LogError, is_unavailable, timed_out, to_report, with_outcome
+from ._gen.log_service_pb2 import DeleteKeysRequest
 from ._health import Health
 from ._leaders import SERVER_ID_HEADER, Leader, Leaders
 from ._logging import Logger, Reporter
@@ -188,6 +189,9 @@ class Transport:
                 )
             except LogError as error:
                 attempts += 1
+                # A repetition without the token would lose the counts.
+                if isinstance(request, DeleteKeysRequest):
+                    request.resume_token = error.metadata.get("resumeToken", request.resume_token)
                 reported = to_report(error, reported)
                 may_be_done |= error.may_be_done
                 unanswered = unanswered + 1 if error.reason is None else 0
@@ -198,6 +202,8 @@ class Transport:
                 if (
                     not error.is_retryable
                     or (may_be_done and not is_repeatable)
+                    # `delete_keys` continues these with a new timeout.
+                    or error.reason in ("DELETION_PENDING", "ERASURE_PENDING")
                     or (is_absent and not (is_patient or self.waits_for_server))
                     or monotonic() + delay >= deadline
                 ):

@@ -33,7 +33,7 @@ from ._errors import LogError
 from ._handles import Handle, Root, TopicHandle
 from ._job import AsyncJob as Job
 from ._key_deletion import DeletedKeys, KeyDeletion
-from ._key_list import Listing
+from ._key_list import KeyOrder, Listing
 from ._logging import Logger
 from ._middleware import Middleware, appending_async, to_middleware
 from ._page import Page, PageRead
@@ -459,14 +459,18 @@ class Topic[V = Any](TopicHandle[V]):
         self,
         *,
         key_prefix: Data = OMITTED,
+        order: KeyOrder = "newest",
+        start_after: Data | None = None,
         omit_values: bool = False,
         partition: int | None = None,
         limit: int | None = None,
         page_token: str | None = None,
     ) -> KeyList[V]:
-        """List the latest record of each key that is not deleted, most recent first."""
+        """List the latest record of each key that is not deleted."""
         selection = Selection(self.name, OMITTED, key_prefix, partition)
-        listing = Listing(self._client.transport, selection, omit_values, limit, page_token)
+        listing = Listing(
+            self._client.transport, selection, order, start_after, omit_values, limit, page_token
+        )
         return KeyList(self, listing, await self._client.call_async(listing.open()))
 
     async def delete_keys(
