@@ -238,3 +238,24 @@ test("a topic that keeps histories refuses an erasure before it deletes anything
     assert.deepEqual([failure.reason, failure.mayBeDone], ["ERASURE_OFF", false]);
     assert.deepEqual(await counts(world, ANN), { keys: 1, jobs: 0 });
   }));
+
+test("a repeated call completes a deletion whose leader was killed, at any moment", async () => {
+  for (const afterMs of [10, 40, 100, 200])
+    await simulated(afterMs, 3, async (world) => {
+      const queue = await createQueue(world);
+      await queue.append([...Array.from({ length: 2_500 }, (_, at) => `ann/${at}=1`), "bob=1"]);
+      const { status } = await world.rpc.topics.getTopic(TOPIC);
+      const { cluster } = world;
+      const leader = cluster.machines.find(
+        (one) => cluster.nodeOf(one)?.cluster.nodeId === status?.leader?.serverId,
+      );
+      const first = world.rpc.log.deleteKeys(ANN).then(() => undefined, failureOf);
+      await world.sleep(afterMs);
+      (leader ?? assert.fail()).kill();
+      const failure = await first;
+      await world.sleep(8_000);
+      const { keys } = await counts(world, ANN);
+      assert.ok(failure ? failure.mayBeDone || keys === 2_500 : keys === 0);
+      assert.deepEqual(await queue.work(), ["bob=1"]);
+    });
+});
