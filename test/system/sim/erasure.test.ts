@@ -94,7 +94,7 @@ test("after deleteKeys, no file of three idle servers has the data of a deleted 
 
     const deleted = await deleteKeys(world.log.topic("events"), { keyPrefix: "ann/", erase: true });
     assert.deepEqual(filesWith(world, "secret-of-ann"), []);
-    assert.deepEqual(deleted, { count: KEYS.length + 2, keepsHistory: false });
+    assert.deepEqual(deleted, { count: KEYS.length + 2, canceledJobs: 0, keepsHistory: false });
     assert.equal(serversWith("secret-of-bob"), 3);
     for (const name of ["empty", "chat"]) {
       const statuses = [await send("GET", `ann/${name}`), await send("GET", `bob/${name}`)];
