@@ -5,6 +5,7 @@ import { ProduceRequestSchema } from "../../src/gen/proglog/v1/log_service_pb.ts
 import type { Bench } from "../rpc/bench-directory.ts";
 import { compare, type Entrant, sumOf } from "../rpc/rounds.ts";
 import { clientsOf, type LoadOptions, startCluster, usedBy } from "./cluster.ts";
+import { envelopeOf, produce } from "./raw-calls.ts";
 
 const PARTITIONS = 16;
 const IN_FLIGHT = 32;
@@ -53,12 +54,10 @@ function requestOf(topic: string, partition: number, recordCount: number): Buffe
     if (partitionOfKey(key, PARTITIONS) === partition) records.push({ key, value: VALUE });
   }
   const message = toBinary(ProduceRequestSchema, create(ProduceRequestSchema, { topic, records }));
-  const head = Buffer.alloc(5);
-  head.writeUInt32BE(message.length, 1);
-  return Buffer.concat([head, message]);
+  return envelopeOf(message);
 }
 
-/** Sends the requests in turn. They are encoded once, so that the generator needs less CPU than the server. */
+/** Sends the requests in turn. */
 async function load(session: ClientHttp2Session, requests: readonly Buffer[], seconds: number) {
   const endMs = performance.now() + 1_000 * seconds;
   let sentCount = 0;
@@ -69,21 +68,4 @@ async function load(session: ClientHttp2Session, requests: readonly Buffer[], se
     }
   };
   await Promise.all(Array.from({ length: IN_FLIGHT }, caller));
-}
-
-function produce(session: ClientHttp2Session, request: Buffer | undefined): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const stream = session.request({
-      ":method": "POST",
-      ":path": "/proglog.v1.LogService/Produce",
-      "content-type": "application/grpc",
-      te: "trailers",
-    });
-    stream.once("trailers", (trailers) => {
-      if (trailers["grpc-status"] === "0") resolve();
-    });
-    stream.once("error", reject);
-    stream.once("close", () => reject(new Error("An append has failed")));
-    stream.resume().end(request);
-  });
 }
