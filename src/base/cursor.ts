@@ -31,13 +31,18 @@ const RADIX = 36;
 const PAIR = /^([0-9a-z]{1,11})(?:_([0-9a-z]{1,11}))?$/;
 
 export function formatCursor({ topicId, positions, timeUs, includesOpen }: Cursor): string {
-  const parts = Array.from(positions, (position) => {
-    if (position === undefined) return "";
-    const { offset, cleanOffset } = position;
-    return cleanOffset === 0 ? digits(offset) : `${digits(offset)}_${digits(cleanOffset)}`;
-  });
+  const parts = Array.from(positions, (position) => (position ? formatPosition(position) : ""));
   const time =
     timeUs > 0 && parts.includes("") ? `${includesOpen ? "0" : ""}${digits(timeUs)}_` : "";
+  return joinCursor(parts, topicId, time);
+}
+
+export function formatPosition({ offset, cleanOffset }: PartitionPosition): string {
+  return cleanOffset === 0 ? digits(offset) : `${digits(offset)}_${digits(cleanOffset)}`;
+}
+
+/** @param parts formatted positions, each alone or already joined with its neighbors */
+export function joinCursor(parts: readonly string[], topicId: number, time = ""): string {
   return `c${parts.join("-")}-${time}${digits(topicId)}`;
 }
 

@@ -157,7 +157,12 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.v1.ProduceStreamRequest": { batches: ANY },
   "proglog.v1.OpenProducerRequest": { topic: TOPIC, producer_id: PRODUCER_ID },
   "proglog.v1.ConsumeRequest": { topic: TOPIC, ...START, ...CURSORS },
-  "proglog.v1.ConsumeStreamRequest": { topic: TOPIC, ...START, ...CURSORS },
+  "proglog.v1.ConsumeStreamRequest": {
+    topic: TOPIC,
+    ...START,
+    ...CURSORS,
+    partitions: { min: 0, max: PARTITION_COUNT_MAX },
+  },
   "proglog.v1.GetLatestRequest": { topic: TOPIC, read_offset: ANY },
   "proglog.v1.ListKeysRequest": {
     topic: TOPIC,

@@ -7,6 +7,7 @@ import type { Attempt, Service } from "../service/service.ts";
 import { Relayed } from "../service/service.ts";
 import type { Call } from "./calls/call.ts";
 import { encodedOf } from "./calls/envelope.ts";
+import { ContinuedStream } from "./continued-stream.ts";
 import { EXTERNAL_RESPONSES } from "./external-responses.ts";
 import type { ForwardingClient } from "./forward/forwarding-client.ts";
 import { RequestStream } from "./forward/forwarding-client.ts";
@@ -61,6 +62,22 @@ export class MethodServer {
    * @param message returns the request in its protobuf encoding, if it has to be forwarded
    */
   async openStream<Request, Result>(
+    method: ServerStreamingMethod<Request, Result>,
+    request: Request,
+    message: () => Uint8Array,
+    context: RequestContext,
+  ): Promise<MessageSource> {
+    const source = await this.#openOnce(method, request, message, context);
+    // A forwarded request cannot be forwarded again, so the first server continues it.
+    const continuation = context.origin.isForwarded ? undefined : method.continuationOf?.(request);
+    if (continuation === undefined) return source;
+    return new ContinuedStream(source, (thrown) => {
+      const next = continuation(thrown);
+      return next && this.#openOnce(method, next.request, next.message, context);
+    });
+  }
+
+  async #openOnce<Request, Result>(
     method: ServerStreamingMethod<Request, Result>,
     request: Request,
     message: () => Uint8Array,

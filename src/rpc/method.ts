@@ -68,12 +68,19 @@ export interface UnaryMethod<Request, Result>
     | undefined;
 }
 
+/** Returns the request that continues a stream after an error, and its protobuf encoding; undefined if the error ends it. */
+export type Continuation<Request> = (
+  thrown: unknown,
+) => { readonly request: Request; readonly message: () => Uint8Array } | undefined;
+
 /** One request, and a stream of responses. */
 export interface ServerStreamingMethod<Request, Result>
   extends SingleRequestMethod<Request, Result, MessageSource> {
   readonly kind: "server_streaming";
   /** The stream carries the messages of other requests, which have already been metered. */
   readonly isMeteredInParts?: boolean;
+  /** Returns what continues the stream after some errors; undefined if every error ends this one. */
+  continuationOf?(request: Request): Continuation<Request> | undefined;
 }
 
 export interface BidiStreamingMethod<Request, Result>

@@ -12,6 +12,7 @@ import {
   CONSUME_RESPONSE_RECORDS_NUMBER,
   CONSUMED_RECORD_APPEND_TIME_UNIX_US_NUMBER,
   CONSUMED_RECORD_OFFSET_NUMBER,
+  CONSUMED_RECORD_PARTITION_NUMBER,
   CONSUMED_RECORD_RECORD_NUMBER,
   GET_LATEST_RESPONSE_RESULTS_NUMBER,
   LATEST_RECORD_RECORD_NUMBER,
@@ -32,11 +33,11 @@ import type { DeletedCounts, DeleteKeysRequest } from "../../service/log/deletio
 import type { LatestRequest, LatestResult } from "../../service/log/latest.ts";
 import type { ListKeysRequest, ListKeysResult } from "../../service/log/list-keys.ts";
 import type { ReadRequest, ReadResult } from "../../service/log/read.ts";
-import type { RemoteLog } from "../../service/log/remote-log.ts";
+import type { RemoteLog, RemoteTailRequest } from "../../service/log/remote-log.ts";
 import type { End, Selection, Start } from "../../service/log/selection.ts";
 import type { RecordSlice } from "../../service/log/slices.ts";
-import { measureStored, sliceOf } from "../../service/log/slices.ts";
-import type { TailRequest, TailResult } from "../../service/log/tail.ts";
+import { measureStored, sliceOf, splitByPartition } from "../../service/log/slices.ts";
+import type { TailResult } from "../../service/log/tail.ts";
 import type { ConsistentRead, TopicRequest } from "../../service/operation.ts";
 import type { Attempt } from "../../service/service.ts";
 import type { TopicBounds } from "../../service/topics.ts";
@@ -132,15 +133,9 @@ export class GrpcRemoteLog implements RemoteLog {
     return toListResult(request, fromBinary(output, rest), toSlice(response, items, 0, 0));
   }
 
-  async tail(attempt: Attempt, request: TailRequest): Promise<TailResult> {
+  async tail(attempt: Attempt, request: RemoteTailRequest): Promise<TailResult> {
     const method = METHODS.consumeStream;
-    const { endOffset, heartbeatMs } = request;
-    const message = encode(method.input, {
-      ...toSelectionFields(request),
-      heartbeatInterval: toDuration(heartbeatMs),
-      ...(endOffset !== undefined && { endOffset: BigInt(endOffset) }),
-    });
-    const source = await this.#client.serverStream(attempt, nameOf(method), message);
+    const source = await this.#client.serverStream(attempt, nameOf(method), encodeTail(request));
     const receive = async () => {
       const response = await source.next();
       return response && decodeRead(method.output, bytesOf(response));
@@ -198,6 +193,17 @@ export class GrpcRemoteLog implements RemoteLog {
   ): Promise<Uint8Array> {
     return this.#client.unary(leader, context, nameOf(method), message);
   }
+}
+
+/** The ConsumeStreamRequest of a tail. */
+export function encodeTail(request: RemoteTailRequest): Uint8Array {
+  const { endOffset, heartbeatMs, partitions = [] } = request;
+  return encode(METHODS.consumeStream.input, {
+    ...toSelectionFields(request),
+    heartbeatInterval: toDuration(heartbeatMs),
+    ...(endOffset !== undefined && { endOffset: BigInt(endOffset) }),
+    partitions: [...partitions],
+  });
 }
 
 /** The ProduceRequest of an append. */
@@ -325,6 +331,8 @@ function toSlice(
   const [starts, ends] = [new Uint32Array(count), new Uint32Array(count)];
   const [offsets, appendTimesUs] = [new Float64Array(count), new Float64Array(count)];
   const reader = new WireReader();
+  /** It stays empty unless the response covers several partitions. */
+  const partitions: number[] = [];
   for (const [at, record] of records.entries()) {
     const base = record.byteOffset - bytes.byteOffset;
     for (reader.open(record); reader.at < record.length;) {
@@ -332,6 +340,8 @@ function toSlice(
       if (reader.number === CONSUMED_RECORD_OFFSET_NUMBER) offsets[at] = reader.readSafeInteger();
       else if (reader.number === CONSUMED_RECORD_APPEND_TIME_UNIX_US_NUMBER)
         appendTimesUs[at] = reader.readSafeInteger();
+      else if (reader.number === CONSUMED_RECORD_PARTITION_NUMBER)
+        partitions[at] = reader.readSafeInteger();
       else if (reader.number === CONSUMED_RECORD_RECORD_NUMBER) {
         const end = reader.enterSized();
         starts[at] = base + reader.at;
@@ -341,9 +351,7 @@ function toSlice(
     }
   }
   const run = { count, bytes, starts, ends, offsets, appendTimesUs, resumeOffset };
-  return sliceOf(
-    run,
-    { measure: measureStored, recordsMax: count, bytesMax: bytes.length },
-    highWatermark,
-  );
+  const limits = { measure: measureStored, recordsMax: count, bytesMax: bytes.length };
+  const slice = sliceOf(run, limits, highWatermark);
+  return partitions.length === 0 ? slice : { ...slice, runs: splitByPartition(run, partitions) };
 }

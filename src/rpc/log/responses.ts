@@ -270,10 +270,12 @@ export class SharedResponses {
     if (first === undefined || first.run.isOwn === true)
       return encodeConsumeResponse(slice, extras ?? {});
     const shared = this.#of(first.run);
-    const { highWatermark } = slice;
-    shared.first ??= { answer: encodeConsumeResponse(slice, {}), highWatermark };
-    const { answer } = shared.first;
-    if (extras === undefined && highWatermark === shared.first.highWatermark) return answer;
+    const { cursor, highWatermark, isAtEnd } = slice;
+    shared.first ??= { answer: encodeConsumeResponse(slice, {}), cursor, highWatermark, isAtEnd };
+    const made = shared.first;
+    const { answer } = made;
+    const isSame = highWatermark === made.highWatermark && isAtEnd === made.isAtEnd;
+    if (extras === undefined && isSame && cursor === made.cursor) return answer;
     const records = bytesOf(answer).subarray(0, shared.measure.byteLength);
     const rest = new Uint8Array(restBytesOf(slice));
     const restBytes = writeRest(rest, 0, slice, extras ?? {});
@@ -297,7 +299,9 @@ export class SharedResponses {
 interface SharedResponse {
   readonly measure: Measure;
   /** The response that was made first. */
-  first: { readonly answer: Encoded; readonly highWatermark: number } | undefined;
+  first:
+    | (Pick<RecordSlice, "cursor" | "highWatermark" | "isAtEnd"> & { readonly answer: Encoded })
+    | undefined;
 }
 
 /** @returns the place after it */

@@ -18,7 +18,7 @@ import { neverForward } from "../../service/service.ts";
 import type { CallStats } from "../../service/stats.ts";
 import type { Call } from "../calls/call.ts";
 import { toHeartbeatMs } from "../fields.ts";
-import type { TailMethod } from "../log/log-service.ts";
+import type { TailMethod } from "../log/tail-method.ts";
 import { ownServerStream, ownUnary } from "../message-method.ts";
 import type { Method } from "../method.ts";
 import type { MethodServer } from "../method-server.ts";

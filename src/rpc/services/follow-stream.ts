@@ -108,7 +108,9 @@ export class FollowStream implements MessageSource {
   /** A subscription with a token has a copy of the stream's headers. */
   #bytesOf({ read, token }: Subscription): number {
     const headerBytes = token === "" ? 0 : token.length + (this.call.channel.headerBytes ?? 0);
-    return CALL_BYTES + headerBytes + (read?.key.length ?? 0);
+    const endCursor = read?.end.case === "endCursor" ? read.end.value : "";
+    const cursorBytes = (read?.cursor.length ?? 0) + endCursor.length;
+    return CALL_BYTES + headerBytes + cursorBytes + (read?.key.length ?? 0);
   }
 
   #begin(wanted: Subscription): void {
@@ -252,6 +254,7 @@ class OpenSubscription extends RequestContext {
     this.giveUpMs = whole.giveUpMs;
     this.span = whole.span;
     this.share = share;
+    this.budgets = { ...this.budgets, account: whole.budgets.account, isLasting: true };
     entrance.stats.activeCount += 1;
   }
 

@@ -14,20 +14,34 @@ import type { EarlyHeartbeats } from "./early-heartbeats.ts";
 import type { LiveList } from "./live-list.ts";
 import { emptySlice, type RecordSlice, type SliceLimits, sliceOf } from "./slices.ts";
 
-export interface CursorOptions {
-  readonly offset: number;
-  /** The limits of one slice. With `endOffset` the tail ends before that offset. */
-  readonly limits: SliceLimits;
+/** When a tail sends a slice without records. */
+export interface Pace {
   /** The first slice comes after this time at the latest, with or without records; 0: at once. */
   readonly firstMs: number;
   /** Longest time between the later ones. */
   readonly silenceMs: number;
   /** Shortens that time after records. */
   readonly early?: EarlyHeartbeats | undefined;
-  /** Counts the memory of records that were read and not sent yet; undefined: it is not counted. */
-  readonly share?: ResponseShare | undefined;
   /** A large slice is followed by an empty one at once if there are no more records. See `TailRequest.keepsLast`. */
   readonly keepsLast?: boolean | undefined;
+}
+
+/** The longest time from a slice that was just sent until the next one. @param lastBytes of its records */
+export function silenceAfter(
+  { early, keepsLast, silenceMs }: Omit<Pace, "firstMs">,
+  lastBytes: number,
+  nowMs: number,
+): number {
+  const waitMs = Math.min(silenceMs, early?.sent(lastBytes, nowMs) ?? silenceMs);
+  return keepsLast === true && lastBytes > KEPT_BYTES_MAX ? 0 : waitMs;
+}
+
+export interface CursorOptions extends Pace {
+  readonly offset: number;
+  /** The limits of one slice. With `endOffset` the tail ends before that offset. */
+  readonly limits: SliceLimits;
+  /** Counts the memory of records that were read and not sent yet; undefined: it is not counted. */
+  readonly share?: ResponseShare | undefined;
   /** Responses from memory are encoded once for all readers, and counted once. */
   readonly sharesTail: boolean;
   /** Called when records were read from disk, where some may have been removed. Absent: the caller does that. */
@@ -96,13 +110,10 @@ export class ReadCursor implements WaitingReader {
    * @throws OFFSET_OUT_OF_RANGE, STORE_CORRUPT, TOPIC_NOT_FOUND, NO_QUORUM, DRAINING, why the call was aborted
    */
   next(): RecordSlice | undefined | Promise<RecordSlice | undefined> {
-    const { early, keepsLast, silenceMs, share } = this.#options;
     if (this.#isGiven) {
-      share?.giveBack();
+      this.#options.share?.giveBack();
       const nowMs = this.#clock.monotonicMs();
-      const waitMs = Math.min(silenceMs, early?.sent(this.#lastBytes, nowMs) ?? silenceMs);
-      const isLastKept = keepsLast === true && this.#lastBytes > KEPT_BYTES_MAX;
-      this.#alarm.dueMs = nowMs + (isLastKept ? 0 : waitMs);
+      this.#alarm.dueMs = nowMs + silenceAfter(this.#options, this.#lastBytes, nowMs);
       if (this.#isAtEnd()) return undefined;
     }
     this.#throwIfStopped();

@@ -1,5 +1,11 @@
 /* Checks that a cursor belongs to a topic, and finds the places in its partitions that the cursor stands for (ADR 106). */
-import { type Cursor, formatCursor, type PartitionPosition } from "../../base/cursor.ts";
+import {
+  type Cursor,
+  formatCursor,
+  formatPosition,
+  joinCursor,
+  type PartitionPosition,
+} from "../../base/cursor.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { ownIdOf } from "../../base/generations.ts";
 import { allPartitions, partitionName } from "../../base/partitions.ts";
@@ -32,8 +38,7 @@ export function placeIn<Request extends Selection>(
     end?.at === "cursor" ? boundIn(...locate(topic, end.cursor)) : end && { timeUs: end.timeUs };
   if (given === undefined) {
     const topicId = topic.info.id;
-    const cursorAt = (at: PartitionPosition) =>
-      formatCursor({ topicId, positions: [at], timeUs: 0 });
+    const cursorAt = (at: PartitionPosition) => cursorOfOne(topicId, at);
     return { request, bound, cursorAt };
   }
   const [cursor, index] = locate(topic, given);
@@ -42,9 +47,28 @@ export function placeIn<Request extends Selection>(
   return {
     request: { ...request, ...startIn(cursor, index, isNewestFirst) },
     bound,
-    cursorAt: (at) =>
-      formatCursor(stays ? cursor : { ...cursor, positions: cursor.positions.with(index, at) }),
+    cursorAt(at) {
+      if (stays) return formatCursor(cursor);
+      if (cursor.positions.length === 1) return cursorOfOne(cursor.topicId, at);
+      return formatCursor({ ...cursor, positions: cursor.positions.with(index, at) });
+    },
   };
+}
+
+/** The tails of a partition are woken one after the other, and nearly all need the same cursor. */
+let lastOfOne = { topicId: 0, offset: 0, cleanOffset: 0, text: "" };
+
+function cursorOfOne(topicId: number, position: PartitionPosition): string {
+  const { offset, cleanOffset } = position;
+  const last = lastOfOne;
+  if (last.topicId !== topicId || last.offset !== offset || last.cleanOffset !== cleanOffset)
+    lastOfOne = {
+      topicId,
+      offset,
+      cleanOffset,
+      text: joinCursor([formatPosition(position)], topicId),
+    };
+  return lastOfOne.text;
 }
 
 /** Where a read from a cursor starts in one of its partitions. */

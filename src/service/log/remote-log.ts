@@ -9,6 +9,9 @@ import type { ListKeysRequest, ListKeysResult } from "./list-keys.ts";
 import type { ReadRequest, ReadResult } from "./read.ts";
 import type { TailRequest, TailResult } from "./tail.ts";
 
+/** The fields of a tail that do not depend on this server's front end. */
+export type RemoteTailRequest = Omit<TailRequest, "givesBack" | "isShared" | "keepsLast">;
+
 /**
  * The log operations of another server, with typed requests and results. A front end that does not speak protobuf
  * forwards through this interface. Every method throws as `Forward` does.
@@ -18,7 +21,7 @@ export interface RemoteLog {
   read(attempt: Attempt, request: ReadRequest): Promise<ReadResult>;
   readLatest(attempt: Attempt, request: LatestRequest): Promise<LatestResult>;
   listKeys(attempt: Attempt, request: ListKeysRequest): Promise<ListKeysResult>;
-  tail(attempt: Attempt, request: TailRequest): Promise<TailResult>;
+  tail(attempt: Attempt, request: RemoteTailRequest): Promise<TailResult>;
   deleteKeys(attempt: Attempt, request: DeleteKeysRequest): Promise<DeletedCounts>;
   getBounds(attempt: Attempt, request: ConsistentRead): Promise<TopicBounds>;
 }

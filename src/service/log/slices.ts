@@ -1,5 +1,6 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each record, and their indexes are below the count of records
 import type { ReadLimits, RecordRun } from "../../topics/records/reads.ts";
+import { partOfRun } from "../../topics/records/runs.ts";
 
 /** The size of a part of a run in a response. */
 export interface Measure {
@@ -35,7 +36,7 @@ export interface RecordSlice {
   /** Offset after the last record that can be read now. */
   readonly highWatermark: number;
   /** Set for a read that continues a list, whose value changes with each slice. See `live-list.ts`. */
-  readonly cleanOffset?: number;
+  readonly cleanOffset?: number | undefined;
   /** These three are the fields of `ConsumeResponse`. */
   readonly cursor?: string | undefined;
   readonly isAtEnd?: boolean | undefined;
@@ -92,4 +93,20 @@ export function measureStored(
     byteLength = next;
   }
   return { count, byteLength, shiftMax: 0 };
+}
+
+/** Splits another server's merged records into runs of one partition. @param partitions of each record */
+export function splitByPartition(whole: RecordRun, partitions: readonly number[]): MeasuredRun[] {
+  const runs: MeasuredRun[] = [];
+  for (let from = 0, to = 1; to <= whole.count; to += 1) {
+    if (to < whole.count && partitions[to] === partitions[from]) continue;
+    const run = partOfRun(whole, from, to);
+    runs.push({
+      run,
+      measure: measureStored(run, whole.bytes.length),
+      partition: partitions[from],
+    });
+    from = to;
+  }
+  return runs;
 }

@@ -1,21 +1,26 @@
+import type { PartitionPosition } from "../../base/cursor.ts";
 import type { KeyedRecords } from "../../topics/records/reads.ts";
 import type { RequestContext } from "../context.ts";
 import { STREAM_BYTES_MAX, STREAM_RECORDS_MAX, STREAM_RESERVE_BYTES } from "../limits.ts";
 import type { Operation } from "../operation.ts";
 import { traceDelivery } from "../tracing.ts";
-import { ReadCursor } from "./cursor.ts";
-import { DeletionWatch } from "./deletion-watch.ts";
+import { type Pace, ReadCursor } from "./cursor.ts";
 import { EarlyHeartbeats } from "./early-heartbeats.ts";
-import { LiveList } from "./live-list.ts";
+import { withCursorAtGrowth } from "./growth.ts";
+import type { LiveList } from "./live-list.ts";
 import { readNewestFirst } from "./newest-first.ts";
-import { BY_SELECTION, resolveStart, type Selection, selectorOf, sourceOf } from "./selection.ts";
+import { type PlacedRead, placeIn } from "./places.ts";
+import { BY_SELECTION, type Selection, selectorOf } from "./selection.ts";
 import type { RecordSlice, SliceLimits } from "./slices.ts";
+import { startTail, type TailStart } from "./tail-start.ts";
 
 export interface TailRequest extends Selection {
   /** The tail ends before this offset. Undefined waits for new records indefinitely. */
   readonly endOffset: number | undefined;
   /** The longest time between two slices. An empty slice is a heartbeat. */
   readonly heartbeatMs: number;
+  /** Set if the front end encodes the records of one partition once for all readers. It replaces the measure of `sizes`. */
+  readonly sharedMeasure?: SliceLimits["measure"] | undefined;
   /** All readers send recent records from the same memory, so that is counted once. */
   readonly isShared: boolean;
   /** The front end calls `giveBack` of each run when it has sent the run. */
@@ -25,6 +30,10 @@ export interface TailRequest extends Selection {
    * follows a large slice at once, so that a waiting tail holds no records.
    */
   readonly keepsLast: boolean;
+  /** Set by another server, for which this one merges these partitions. See `whole/open-merged.ts`. */
+  readonly partitions?: readonly number[] | undefined;
+  /** It continues a stream whose topic has grown. See `growth.ts`. */
+  readonly isContinued?: boolean;
 }
 
 /** The slices of a tail, each read when it is requested. The first one comes at once, and may be empty. */
@@ -44,58 +53,57 @@ export interface TailResult {
   readonly partition?: number | undefined;
   /** The reader passes it back when it reconnects. */
   readonly cleanOffset: number;
+  /** The slices are measured by the request's `sharedMeasure`. */
+  readonly isEncodedOnce?: boolean;
 }
 
-/** Reads records, and then waits for new ones. Only finding the first offset may need the leader. */
+/**
+ * Reads the records of one partition, and then waits for new ones. Only finding the first offset may need the leader.
+ * `whole/tail.ts` adds several partitions, and the ends other than an offset.
+ */
 export const TAIL: Operation<TailRequest, TailResult> = {
   ...BY_SELECTION,
 
-  async serve(node, request, context, need) {
-    const { endOffset, givesBack, heartbeatMs, sizes } = request;
-    const topic = node.topicOf(request);
-    const source = sourceOf(topic, request, context);
+  async serve(node, given, context, need) {
+    const topic = node.topicOf(given);
+    const { request, cursorAt } = placeIn(topic, given);
+    const { endOffset, givesBack, heartbeatMs, sharedMeasure, sizes } = request;
     const limits = {
       recordsMax: STREAM_RECORDS_MAX,
       bytesMax: STREAM_BYTES_MAX,
       endOffset,
-      measure: sizes.measure,
+      measure: sharedMeasure ?? sizes.measure,
     };
-    const offset = await resolveStart(topic, request, context, need);
-    const deletions = new DeletionWatch(topic, request, offset);
-    const position = {
-      topicId: topic.info.id,
-      partition: topic.partition?.index,
-      cleanOffset: deletions.cleanOffset,
-    };
+    const start = await startTail(node, request, context, need);
+    const { checkTopic, deletions, list, offset, source } = start;
+    const { cleanOffset } = deletions;
+    const position = { topicId: topic.info.id, partition: topic.partition?.index, cleanOffset };
     if (request.isNewestFirst) {
       const records = topic.select(selectorOf(request, context));
-      const slices = newestFirst(records, offset, limits, heartbeatMs, context);
+      const slices = newestFirst(records, offset, limits, heartbeatMs, context, (at) =>
+        cursorAt({ offset: at, cleanOffset }),
+      );
       // A generator that is waiting is woken when the request ends.
       const close = () => void slices.return(undefined).catch(() => {});
       return { ...position, slices: { next: async () => (await slices.next()).value, close } };
     }
-    const address = { topic: request.topic, topicId: request.topicId || position.topicId };
-    const list = LiveList.of(topic, request, offset);
     const cursor = new ReadCursor(source, {
+      ...paceOf(request, context),
       offset,
       limits: { ...limits, givesBack },
-      firstMs: 0,
-      silenceMs: heartbeatMs,
-      early: context.needsEarlyHeartbeats ? new EarlyHeartbeats() : undefined,
       share: context.share,
       sharesTail: request.isShared,
-      keepsLast: request.keepsLast,
       deletions,
       list,
       replica: topic,
       context,
       // A read that began before the growth, and that has an end, misses nothing.
-      ...(endOffset === undefined && { checkTopic: () => node.topicOf(address) }),
+      ...(endOffset === undefined && { checkTopic }),
     });
     topic.usage.tails.add(cursor);
     cursor.checkTopic();
-    const slices = new OldestFirst(cursor, context);
-    return { ...position, slices: list === undefined ? slices : ofList(slices, list) };
+    const slices = new OldestFirst(cursor, context, { request: given, cursorAt }, start);
+    return { ...position, slices, isEncodedOnce: sharedMeasure !== undefined };
   },
 
   meterResult(result, meter, context) {
@@ -113,34 +121,46 @@ export const TAIL: Operation<TailRequest, TailResult> = {
   },
 };
 
-function ofList(slices: OldestFirst, list: LiveList): SliceSource {
-  const next = async () => {
-    const slice = await slices.next();
-    return slice && (await list.pass(slice));
-  };
-  return { next, pause: () => slices.pause(), close: () => slices.close() };
+export function paceOf({ heartbeatMs, keepsLast }: TailRequest, context: RequestContext): Pace {
+  const early = context.needsEarlyHeartbeats ? new EarlyHeartbeats() : undefined;
+  return { firstMs: 0, silenceMs: heartbeatMs, early, keepsLast };
 }
 
 /** If a client reads a slice within this time, the next one is read in advance. */
 const READS_AHEAD_MS_MAX = 50;
 
+type TailPlace = Pick<PlacedRead<TailRequest>, "request" | "cursorAt">;
+
 class OldestFirst implements SliceSource {
   readonly #cursor: ReadCursor;
   readonly #context: RequestContext;
+  readonly #place: TailPlace;
+  readonly #list: LiveList | undefined;
+  /** The reader's position after the last slice. */
+  #position: PartitionPosition;
   #hasBegun = false;
+  #readsAhead = false;
   #pausedMs: number | undefined;
 
-  constructor(cursor: ReadCursor, context: RequestContext) {
+  constructor(cursor: ReadCursor, context: RequestContext, place: TailPlace, start: TailStart) {
     this.#cursor = cursor;
     this.#context = context;
+    this.#place = place;
+    this.#list = start.list;
+    this.#position = start;
   }
 
   next(): RecordSlice | undefined | Promise<RecordSlice | undefined> {
-    const isFast = this.#hasBegun && this.#wasTakenSoon();
+    this.#readsAhead = this.#hasBegun && this.#wasTakenSoon();
     this.#pausedMs = undefined;
-    const found = this.#cursor.next();
-    if (found instanceof Promise) return found.then((slice) => this.#deliver(slice, isFast));
-    return this.#deliver(found, isFast);
+    try {
+      const found = this.#cursor.next();
+      return found instanceof Promise
+        ? found.then(this.#deliver, this.#fail)
+        : this.#deliver(found);
+    } catch (thrown) {
+      return this.#fail(thrown);
+    }
   }
 
   pause(): void {
@@ -156,13 +176,39 @@ class OldestFirst implements SliceSource {
     return this.#context.server.clock.monotonicMs() - this.#pausedMs < READS_AHEAD_MS_MAX;
   }
 
-  #deliver(slice: RecordSlice | undefined, readsAhead: boolean): RecordSlice | undefined {
+  readonly #deliver = (slice: RecordSlice | undefined) => {
     if (slice === undefined) return undefined;
     traceDelivery(this.#context, slice);
-    if (readsAhead) this.#cursor.readAhead();
+    if (this.#readsAhead) this.#cursor.readAhead();
     this.#hasBegun = true;
-    return slice;
+    return this.#list?.pass(slice).then((passed) => this.#placed(passed)) ?? this.#placed(slice);
+  };
+
+  #placed(slice: RecordSlice): RecordSlice {
+    const { cursorAt, request } = this.#place;
+    const { runs, recordCount, byteLength, resumeOffset, highWatermark, cleanOffset } = slice;
+    this.#position = {
+      offset: resumeOffset,
+      cleanOffset: cleanOffset ?? this.#position.cleanOffset,
+    };
+    const cursor = cursorAt(this.#position);
+    const isAtEnd = resumeOffset >= Math.min(highWatermark, request.endOffset ?? highWatermark);
+    return {
+      runs,
+      recordCount,
+      byteLength,
+      resumeOffset,
+      highWatermark,
+      cleanOffset,
+      cursor,
+      isAtEnd,
+    };
   }
+
+  readonly #fail = (thrown: unknown): never => {
+    const { cursorAt, request } = this.#place;
+    throw withCursorAtGrowth(thrown, request, cursorAt(this.#position));
+  };
 }
 
 /** Yields the records below the offset `before`, from the newest to the oldest. */
@@ -172,6 +218,7 @@ async function* newestFirst(
   limits: SliceLimits,
   heartbeatMs: number,
   context: RequestContext,
+  cursorAt: (offset: number) => string,
 ): AsyncGenerator<RecordSlice, undefined> {
   const { clock, draining } = context.server;
   const { share } = context;
@@ -193,7 +240,10 @@ async function* newestFirst(
       } while (slice.recordCount === 0 && at > 0 && clock.monotonicMs() < dueMs);
       share?.hold(slice.byteLength);
       traceDelivery(context, slice);
-      yield slice;
+      const startCursor = isFirst ? cursorAt(before) : undefined;
+      // At an end offset, older records remain for a read that continues.
+      const cursor = cursorAt(Math.min(before, Math.max(at, limits.endOffset ?? 0)));
+      yield { ...slice, cursor, isAtEnd: at === 0, startCursor };
     }
   } finally {
     share?.giveBack();

@@ -54,6 +54,23 @@ export function singleRun(run: RecordRun, at: number): RecordRun {
   };
 }
 
+/** The records at the indexes from `from` to before `to`, as a run that shares all memory. */
+export function partOfRun(run: RecordRun, from: number, to: number): RecordRun {
+  const { bytes, starts, ends, offsets, appendTimesUs } = run;
+  const resumeOffset = to < run.count ? offsets[to]! : run.resumeOffset;
+  // A run's arrays may be longer than its count, so a part from the beginning needs no views.
+  if (from === 0) return { count: to, bytes, starts, ends, offsets, appendTimesUs, resumeOffset };
+  return {
+    count: to - from,
+    bytes,
+    starts: starts.subarray(from, to),
+    ends: ends.subarray(from, to),
+    offsets: offsets.subarray(from, to),
+    appendTimesUs: appendTimesUs.subarray(from, to),
+    resumeOffset,
+  };
+}
+
 /** The same records in the opposite order. */
 export function reversed(run: RecordRun): RecordRun {
   const { count } = run;

@@ -1,17 +1,10 @@
 import { formatCursor, type PartitionPosition } from "../../../base/cursor.ts";
-import type { Operation } from "../../operation.ts";
 import type { WholeTopic } from "../../routing/whole-topic.ts";
 import { lastCountOf } from "../bounds.ts";
 import { covering } from "../places.ts";
-import { READ, type ReadRequest, type ReadResult } from "../read.ts";
+import type { ReadRequest, ReadResult } from "../read.ts";
 import { readWholePage } from "./page-reader.ts";
 import { startsOf } from "./starts.ts";
-
-/** Reads the records of one response, from one partition or from all partitions of a topic. */
-export const READ_TOPIC: Operation<ReadRequest, ReadResult> = {
-  ...READ,
-  serveWhole: readWhole,
-};
 
 /** Reads one page of a partitioned topic. */
 export async function readWhole(whole: WholeTopic, given: ReadRequest): Promise<ReadResult> {
