@@ -5,10 +5,10 @@
  *     BEFORE - BEFORE - ... . CURSOR . TIME - TIME - ...        newest first in several, in base 36
  *     KEY . CURSOR                                              in the order of the keys, with the key in base64
  *
- * The libraries of 0.22.0 made the second text themselves, without the times and the checksum. Applications may have saved those.
+ * Earlier libraries made the second text themselves, without the times and the checksum. Applications may have saved those.
  */
 
-import { base64Decode, base64Encode } from "@bufbuild/protobuf/wire";
+import { base64Encode } from "@bufbuild/protobuf/wire";
 import { formatCursor, parseCursor } from "../../base/cursor.ts";
 import { crc32 } from "../../platform/crc32.ts";
 import type { ListKeysRequest, ListPlace } from "../../service/log/list-keys.ts";
@@ -100,7 +100,7 @@ function parseSeveral(text: string): ListPlace | undefined {
 function parseAscending(text: string): ListPlace | undefined {
   const [key = "", cursorText = ""] = text.split(".", 2);
   const place = placeAt(cursorText);
-  return place && /^[\w-]*$/.test(key) ? { ...place, after: base64Decode(key) } : undefined;
+  return place && { ...place, after: Buffer.from(key, "base64url") };
 }
 
 /** The start of a list as of this cursor. */
