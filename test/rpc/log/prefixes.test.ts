@@ -242,7 +242,7 @@ test("a list limits its page size, and refuses an invalid request", async (t) =>
   assert.deepEqual(keysOf((await listAll(log, "large/", 10)).found), ["large/2", "large/1"]);
 });
 
-test("invalid delimiters and page tokens, and topics with partitions, are refused", async (t) => {
+test("invalid delimiters and page tokens are refused", async (t) => {
   const server = await startNodeApi(t);
   const { log, topics } = clientsOf(server.port);
   for (const prefixDelimiter of ["//", "é", "\n"])
@@ -262,7 +262,6 @@ test("invalid delimiters and page tokens, and topics with partitions, are refuse
   await failsWith(log.listKeys({ topic, pageToken }), "TOPIC_REPLACED");
 
   await topics.createTopic({ topic: "wide", settings: { partitions: 2 } });
-  await failsWith(log.consume({ ...byPrefix("a"), topic: "wide" }), "PARTITION_REQUIRED");
-  await failsWith(log.listKeys({ topic: "wide" }), "PARTITION_REQUIRED");
+  assert.equal((await log.listKeys({ topic: "wide" })).partition, undefined);
   assert.equal((await log.listKeys({ topic: "wide~1" })).partition, 1);
 });
