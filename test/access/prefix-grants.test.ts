@@ -9,7 +9,7 @@ import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { encodeText } from "../../src/base/bytes.ts";
 import { AccessService, Action } from "../../src/gen/proglog/v1/access_service_pb.ts";
 import { FollowService } from "../../src/gen/proglog/v1/follow_service_pb.ts";
-import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
+import { KeyOrder, LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import {
   GetTopicResponseSchema,
   KeyIndexMode,
@@ -121,9 +121,12 @@ for (const server of SERVERS) {
     const [ann, bob] = [await clientOf(reading("ann/*")), await clientOf(reading("bob/*"))];
     const [ofAnn, ofBob] = [encodeText("ann/"), encodeText("bob/")];
     const first = await ann.listKeys({ topic, keyPrefix: ofAnn, pageSize: 1 });
-    const { nextPageToken: pageToken, readOffset, topicId } = first;
-    // It has only numbers that the pages show too. The last one follows the offset of the next key.
-    assert.equal(readPageToken(pageToken, `keys ${crc32(ofAnn)}`), `${topicId},${readOffset},1`);
+    const { nextPageToken: pageToken, readOffset, topicId, cleanOffset } = first;
+    // It has only numbers that the pages show too. The third follows the offset of the next key.
+    assert.equal(
+      readPageToken(pageToken, `keys ${crc32(ofAnn)}`),
+      `${topicId},${readOffset},1,0,${cleanOffset}`,
+    );
     await failsWith(bob.listKeys({ topic, keyPrefix: ofAnn, pageToken }), "ACCESS_DENIED");
     await failsWith(bob.listKeys({ topic, keyPrefix: ofBob, pageToken }), "FIELD_INVALID");
 
@@ -136,6 +139,32 @@ for (const server of SERVERS) {
     await failsWith(listWith(`${topicId + 1n},4,4`), "TOPIC_REPLACED");
     for (const place of ["4,5", "4,0", "4,-1", "4,1.5", "4", "x,x", "1e30,1"])
       await failsWith(listWith(`${topicId},${place}`), "FIELD_INVALID");
+  });
+
+  test(`a token or a bound in the order of the keys leads to no key outside the prefix ${at}`, async () => {
+    const topic = await newTopic({ partitions: 3 }, ["a"]);
+    // The index does not tell these two prefixes apart.
+    const [own, other] = [`${"x".repeat(245)}ann/`, `${"x".repeat(245)}bob/`];
+    for (const key of [`${other}1`, `${own}1`, `${own}2`, "z"]) await append(topic, key);
+    const ann = await clientOf(reading(`${own}*`));
+    const keyPrefix = encodeText(own);
+    const request = { topic, keyPrefix, order: KeyOrder.ASCENDING };
+    const { nextPageToken, cursor } = await ann.listKeys({ ...request, pageSize: 1 });
+    const list = `ascending keys ${crc32(keyPrefix)}`;
+    const textOf = (key: string) => `${Buffer.from(key).toString("base64url")}.${cursor}`;
+    assert.equal(readPageToken(nextPageToken, list), textOf(`${own}1`));
+    for (const [after, expected] of [
+      ["", [`${own}1`, `${own}2`]],
+      [`${own}2`, []],
+    ] as const) {
+      const pageToken = writePageToken({ list, after: textOf(after) });
+      for (const fields of [{ pageToken }, { startAfter: encodeText(after) }]) {
+        const page = await ann.listKeys({ ...request, ...fields, endBefore: encodeText("zz") });
+        assert.deepEqual([keysOf(page.records), page.nextPageToken], [expected, ""]);
+      }
+    }
+    const keys = [keyPrefix, encodeText("a")];
+    await failsWith(ann.getLatest({ topic, keys }), "ACCESS_DENIED");
   });
 
   test(`a list of one key needs a grant on it ${at}`, async () => {

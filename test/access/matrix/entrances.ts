@@ -1,7 +1,7 @@
 import type { DescMethod } from "@bufbuild/protobuf";
 import { encodeText } from "../../../src/base/bytes.ts";
 import { FollowService } from "../../../src/gen/proglog/v1/follow_service_pb.ts";
-import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
+import { KeyOrder, LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { TransactionService } from "../../../src/gen/proglog/v1/transaction_service_pb.ts";
 import { ACCESS_RULES } from "../../../src/service/access/rules.ts";
 import { STREAM_VERBS } from "../../../src/streams/stream-server.ts";
@@ -144,8 +144,11 @@ export function fieldsOfPrefix(method: DescMethod, topic: string, prefix: string
 }
 
 /** A read of the keys that begin with {@link NAME_PREFIX}, which is indexed. */
-function ofPrefixRead(method: DescMethod): Entrance {
-  const entrance = ofMethod(method, ({ topic }) => fieldsOfPrefix(method, topic, NAME_PREFIX));
+function ofPrefixRead(method: DescMethod, others: Fields = {}): Entrance {
+  const entrance = ofMethod(method, ({ topic }) => ({
+    ...fieldsOfPrefix(method, topic, NAME_PREFIX),
+    ...others,
+  }));
   return {
     ...entrance,
     name: `${entrance.name} with a prefix`,
@@ -155,6 +158,13 @@ function ofPrefixRead(method: DescMethod): Entrance {
       return await entrance.prepare(scene);
     },
   };
+}
+
+/** A list of the keys that begin with {@link NAME_PREFIX}, in their order. */
+function ofOrderedList(): Entrance {
+  const method = LogService.method.listKeys;
+  const entrance = ofPrefixRead(method, { order: KeyOrder.ASCENDING, startAfter: encodeText("!") });
+  return { ...entrance, name: `${entrance.name} by key` };
 }
 
 function overBothVersions(request: Omit<HttpRequest, "isHttp1">): readonly Encoded[] {
@@ -221,7 +231,8 @@ export const ENTRANCES: readonly Entrance[] = [
   ...SERVICES.flatMap(({ methods }) => methods.map((method) => ofMethod(method))),
   ...DELETING_METHODS.map(ofDeletion),
   ...KEY_METHODS.map(ofKeyedRead),
-  ...PREFIX_METHODS.map(ofPrefixRead),
+  ...PREFIX_METHODS.map((method) => ofPrefixRead(method)),
+  ofOrderedList(),
   ...STREAM_VERBS.map((verb) => ofStream(verb, /PUT|DELETE/.test(verb) ? "/NEW" : `/${KEY}`)),
   ofStream("PUT", "/NEW", { "stream-ttl": "3600" }),
   ofStream("PUT", "/NEW", { "stream-expires-at": "2999-01-01T00:00:00Z" }),

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
-import { spansOf } from "../../../src/base/bytes.ts";
+import { EMPTY_BYTES, spansOf } from "../../../src/base/bytes.ts";
 import { MIB } from "../../../src/base/units.ts";
 import { RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
 import type { FileSystem } from "../../../src/platform/file-system.ts";
@@ -13,7 +13,8 @@ import { Selection } from "../../../src/storage/sorted-runs/selection.ts";
 import { SortedRun } from "../../../src/storage/sorted-runs/sorted-run.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { recordsOfKey, tombstonesOfKey } from "../../../src/topics/keys/key-format.ts";
-import { ALWAYS_WAIT } from "../../../src/topics/keys/key-query.ts";
+import { ALWAYS_WAIT, UNKNOWN } from "../../../src/topics/keys/key-query.ts";
+import { OrderedKeys } from "../../../src/topics/keys/ordered-keys.ts";
 import type { KeySelector } from "../../../src/topics/records/reads.ts";
 import type { TransactionCommand } from "../../../src/topics/transactions/commands.ts";
 import { flipBit, readFile } from "../../storage/fixture.ts";
@@ -50,6 +51,18 @@ async function readBack(topic: KeyedTopic, selector: KeySelector, before: number
 
 const list = (topic: KeyedTopic, prefix: string, max: number, end = topic.status().nextOffset) =>
   readBack(topic, { key: Buffer.from(prefix), isPrefix: true, latestBefore: end }, end, max);
+
+function walkOf(topic: KeyedTopic, prefix: string, after = "", end = topic.status().nextOffset) {
+  const bounds = { after: Buffer.from(after), until: EMPTY_BYTES };
+  const query = { key: Buffer.from(prefix), isPrefix: true, latestBefore: end, ...bounds };
+  const walk = new OrderedKeys(topic.replica, query);
+  return async (max: number, bytesMax = MIB) => {
+    const step = await walk.next(max, bytesMax, ALWAYS_WAIT);
+    assert.ok(step !== UNKNOWN);
+    const through = step.through && Buffer.from(step.through).toString();
+    return { offsets: step.records.map(({ offsets }) => offsets[0] ?? -1), through };
+  };
+}
 
 async function isInFiles(fs: FileSystem, key: string): Promise<boolean> {
   const selection = new Selection(0, Number.POSITIVE_INFINITY, 1, true);
@@ -135,11 +148,19 @@ for (const seed of shareOfTier(seedsFromEnv(isAtLeast("release") ? 60 : 12), 3))
       const live = [...latest.values()]
         .filter(([, one]) => one.key !== "" && one.key.startsWith(prefix) && !one.isTombstone)
         .map(([offset]) => offset);
-      if (before >= topic.replica.state.compaction.endOffset)
-        assert.deepEqual(
-          await list(topic, prefix, Math.max(5, max), before),
-          live.sort((one, other) => other - one),
-        );
+      if (before >= topic.replica.state.compaction.endOffset) {
+        live.sort((one, other) => other - one);
+        assert.deepEqual(await list(topic, prefix, Math.max(5, max), before), live);
+        const next = walkOf(topic, prefix, "", before);
+        const left = new Set(live);
+        for (let through: string | undefined = ""; through !== undefined;) {
+          const step = await next(Math.max(20, max), max === 1 ? 200 : MIB);
+          for (const offset of step.offsets) assert.ok(left.delete(offset));
+          ({ through } = step);
+          for (const offset of left)
+            assert.ok(through !== undefined && (committed.get(offset)?.key ?? "") > through);
+        }
+      }
 
       const { tombstones } = topic.replica;
       const deletions = sorted().filter(([, one]) => one.isTombstone);
@@ -330,6 +351,17 @@ test("the last tombstone of a key is found without a read of the log", async (t)
   await topic.replica.close();
 });
 
+test("a step in the order of the keys reads a few leaves, however many keys and versions there are", async () => {
+  const keyOf = (at: number) => `k/${100_000 + ((at * 7_919) % 32_768)}`.padEnd(40, "x");
+  const keys = Array.from({ length: 131_072 }, (_, at) => (at % 4 ? "k/120000y" : keyOf(at / 4)));
+  const { topic, takeReads } = await indexed(keys, keys.length);
+  const { offsets, through } = await walkOf(topic, "k/", "k/119990z")(20);
+  assert.deepEqual([offsets.length, through], [20, "k/120009".padEnd(40, "x")]);
+  assert.ok(offsets.includes(keys.length - 1));
+  assert.ok(takeReads() <= 12);
+  await topic.replica.close();
+});
+
 test("a list stops at a corrupt record whose key is unknown, and continues after its repair", async () => {
   const fs = new SimFileSystem(makeRandom(1));
   const options = { fileRecords: 8, keyBytesMax: MIB };
@@ -346,6 +378,7 @@ test("a list stops at a corrupt record whose key is unknown, and continues after
   const { count, resumeOffset } = await records.readBack(40, limits);
   assert.deepEqual([count, resumeOffset], [19, 21]);
   await assert.rejects(records.readBack(21, limits), { reason: "STORE_CORRUPT" });
+  await assert.rejects(walkOf(topic, "4")(100), { reason: "STORE_CORRUPT" });
   await flipBit(fs, store, position);
   assert.deepEqual(await list(topic, "10", 100), [20]);
   await topic.replica.close();

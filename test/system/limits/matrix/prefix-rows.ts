@@ -3,7 +3,7 @@ import { encodeText } from "../../../../src/base/bytes.ts";
 import { KIB } from "../../../../src/base/units.ts";
 import { FollowService } from "../../../../src/gen/proglog/v1/follow_service_pb.ts";
 import { GroupService } from "../../../../src/gen/proglog/v1/group_service_pb.ts";
-import { LogService } from "../../../../src/gen/proglog/v1/log_service_pb.ts";
+import { KeyOrder, LogService } from "../../../../src/gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { SUBSCRIPTIONS_MAX } from "../../../../src/service/limits.ts";
 import { list, WIDE, wide } from "./kafka-rows.ts";
@@ -127,6 +127,13 @@ function withBacklog(topicOf: TopicOf): TopicOf {
   };
 }
 
+function ascending(topicOf: TopicOf) {
+  return async (scene: Scene) => ({
+    ...(await firstPage(topicOf)(scene)),
+    order: KeyOrder.ASCENDING,
+  });
+}
+
 /** Only a later page looks its keys up in the key index. */
 function secondPage(topicOf: TopicOf) {
   return async (scene: Scene) => {
@@ -162,6 +169,8 @@ export const PREFIX_ROWS: readonly Row[] = [
   rpc(listKeys, secondPage(tinyRecords), { variant: "of tiny records", count: 7 }),
   rpc(listKeys, secondPage(longKeys), { variant: "of long keys", count: 7 }),
   rpc(listKeys, resumed(largeValues), { variant: "from an offset", count: 14 }),
+  rpc(listKeys, ascending(largeValues), { variant: "by key", count: 14 }),
+  rpc(listKeys, ascending(deletedKeys), { variant: "by key, of deleted keys", count: 14 }),
   rpc(listKeys, firstPage(deletedKeys), { variant: "of deleted keys", count: 14 }),
   rpc(deleteKeys, counted(withBacklog(largeValues)), { variant: "that counts", count: 14 }),
   rpc(deleteKeys, counted(withBacklog(tinyRecords)), { variant: "of tiny records", count: 7 }),

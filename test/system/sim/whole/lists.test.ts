@@ -10,6 +10,7 @@ import {
   type ListKeysRequestSchema,
   type ListKeysResponse,
 } from "../../../../src/gen/proglog/v1/log_service_pb.ts";
+import { ReadConsistency } from "../../../../src/gen/proglog/v1/record_pb.ts";
 import { Partitioning } from "../../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { PAGE_BYTES_MAX } from "../../../../src/service/log/key-page.ts";
 import { integerFrom, makeRandom } from "../../../../src/testing/random.ts";
@@ -19,6 +20,7 @@ import { COUNT, failsWith, type PartitionedClients, simulated } from "../partiti
 
 type Fields = MessageInitShape<typeof ListKeysRequestSchema>;
 
+const { LINEARIZABLE } = ReadConsistency;
 const ASCENDING = { order: KeyOrder.ASCENDING };
 const bytes = (text: string) => Buffer.from(text);
 const textOf = (value: Uint8Array = new Uint8Array()) => Buffer.from(value).toString();
@@ -162,6 +164,24 @@ for (const partitions of [1, 2])
       await topics.deleteTopic({ topic });
       await create(world, topic, partitions);
       await failsWith(log.listKeys({ topic, pageToken: saved }), "TOPIC_REPLACED");
+    }));
+
+for (const fields of [{}, ASCENDING])
+  test(`a read from the cursor of any page keeps a list current (${JSON.stringify(fields)})`, () =>
+    simulated(1, 1, async (world) => {
+      const [topic, { log, topics }] = ["events", world.rpc];
+      for (const key of "abcdefghijkl") await append(world, topic, key, key);
+      const change = () => append(world, topic, "new", "1");
+      const [first, last] = await pagesOf(world, { topic, pageSize: 6, ...fields }, change);
+      const read = () =>
+        log.consume({ topic, cursor: last?.cursor ?? "", consistency: LINEARIZABLE });
+      assert.deepEqual(
+        (await read()).records.map(({ record }) => textOf(record?.key)),
+        ["new"],
+      );
+      const { partition, offset = 0n } = first?.records[0] ?? {};
+      await topics.trimTopic({ topic: `${topic}~${partition}`, beforeOffset: offset + 1n });
+      await failsWith(read(), "DELETIONS_MISSED");
     }));
 
 test("a list refuses what belongs to one partition, and fails if a partition is down", () =>

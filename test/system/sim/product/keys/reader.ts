@@ -1,7 +1,7 @@
 import { createClient } from "@connectrpc/connect";
 import { STREAM_STATE_PREFIX } from "../../../../../src/base/partitions.ts";
 import type { ServerConnection } from "../../../../../src/cli/server-connection.ts";
-import { LogService } from "../../../../../src/gen/proglog/v1/log_service_pb.ts";
+import { KeyOrder, LogService } from "../../../../../src/gen/proglog/v1/log_service_pb.ts";
 import {
   type ConsumedRecord,
   ReadConsistency,
@@ -168,6 +168,7 @@ export class KeyReader {
       keyPrefix: Buffer.from(prefix),
       pageSize: world.pick([1, 2, 100]) * Math.ceil(keyCount / 10),
       omitValues: world.chance(0.2),
+      order: world.pick([KeyOrder.UNSPECIFIED, KeyOrder.UNSPECIFIED, KeyOrder.ASCENDING]),
     };
     const floor = new ErasureFloor(world, topic, true);
     const all: Entry[] = [];
@@ -196,8 +197,11 @@ export class KeyReader {
       world.report(`${what} has pages as of ${readOffsets}, and began after offset ${nextOffset}`);
 
     const listed = all.filter(({ offset }) => offset >= firstOffset);
+    const isAscending = request.order === KeyOrder.ASCENDING;
+    if (isAscending && all.some(({ key }, at) => at > 0 && key <= (all[at - 1]?.key ?? "")))
+      world.report(`${what} is not in the order of the keys`);
     // A closed stream is listed with its last data, at the place of its closing mark.
-    if (topic.between(firstOffset, readOffset).some(isStreamRecord))
+    if (isAscending || topic.between(firstOffset, readOffset).some(isStreamRecord))
       listed.sort((left, right) => right.offset - left.offset);
     const written = topic
       .readBetween(firstOffset, readOffset, prefix)
