@@ -76,7 +76,9 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
     "cluster",
     "observability",
     "streams",
+    "http",
     "client-core",
+    "sdk",
     "schemas",
     "server",
     "relay",
@@ -407,6 +409,16 @@ test("only the listed files read a topic without the filter of transactions", as
     .filter(([, text]) => [view, files].some((pattern) => pattern.test(withoutComments(text))))
     .map(([path]) => path);
   assert.deepEqual(found.sort(), Object.keys(UNFILTERED_READERS).sort());
+});
+
+test("the CLI reaches the library and HTTP/2 only through cli/client/", async () => {
+  const users = [...(await sources())].filter(
+    ([path, text]) => /^cli\/(?!client\/)/.test(path) && /"(?:\.\.\/)+(?:sdk|http)\//.test(text),
+  );
+  assert.deepEqual(
+    users.map(([path]) => path),
+    [],
+  );
 });
 
 test("client-core/ runs on every runtime", async () => {

@@ -5,7 +5,7 @@ import { isatty } from "node:tty";
 import { CommandError, EXIT, UsageError } from "../base/command-errors.ts";
 import { visibleText } from "../base/visible-text.ts";
 import type { Settings } from "../server/settings.ts";
-import { connect } from "./client/transport.ts";
+import { connect } from "./client/connection.ts";
 import { InterruptedError } from "./errors.ts";
 import { Output } from "./output.ts";
 
@@ -35,7 +35,7 @@ export class CommandContext {
   readonly interrupted: AbortSignal;
   readonly streams: StandardStreams;
   readonly observer: CommandObserver;
-  /** Opens the connection to a server. A simulation replaces it. */
+  /** Connects to the servers. A simulation replaces it. */
   readonly connect: typeof connect = connect;
   readonly isStderrTerminal: boolean;
   readonly isStdinTerminal: boolean;

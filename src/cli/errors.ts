@@ -123,7 +123,7 @@ function removalRemedy(
 export function exitCodeOf(failure: Failure): number {
   if (failure.reason !== undefined) return exitCodeOfReason(failure.reason);
   // The command itself has refused the call, because its addresses lead to different clusters.
-  if (failure.isUnsent && failure.code === Code.FailedPrecondition) return EXIT.refused;
+  if (!failure.mayBeDone && failure.code === Code.FailedPrecondition) return EXIT.refused;
   return EXIT_OF_CODE[failure.code] ?? EXIT.failed;
 }
 

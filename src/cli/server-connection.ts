@@ -10,15 +10,11 @@ import { GroupService } from "../gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../gen/proglog/v1/topic_service_pb.ts";
 import { TransactionService } from "../gen/proglog/v1/transaction_service_pb.ts";
-import { SystemClock } from "../platform/runtime.ts";
 import { findAdministratorToken, readSecretLines, secretLinesOf } from "../server/access-files.ts";
 import { isLoopback, loadSettings, SettingError } from "../server/load-settings.ts";
 import { type NamedFile, readCertificates, readKeyPair } from "../server/tls-files.ts";
-import { failover, type Place } from "./client/failover.ts";
+import type { Connection, TransportTls } from "./client/connection.ts";
 import { CONNECTION_LOST, failureOf } from "./client/failure.ts";
-import { healthChecks } from "./client/health-checks.ts";
-import { type LeaderAccess, leaderRouting, type WriteRoute } from "./client/leader-routing.ts";
-import { needingOwnVersion, type TransportTls } from "./client/transport.ts";
 import {
   type Command,
   type CommandInput,
@@ -74,12 +70,12 @@ export function serverFlagsOf(input: CommandInput): Flags {
   return Object.fromEntries(SERVER_FLAGS.map(({ name }) => [name, input.value(name)]));
 }
 
-/** Reads {@link SERVER_FLAGS} and their variables, for a `ServerConnection`. The first call opens the connection. */
-async function readServerFlags(
+/** Reads {@link SERVER_FLAGS} and their variables. The first call opens the connection. */
+async function connectByFlags(
   input: CommandInput,
   context: CommandContext,
   isForUpgrade: boolean,
-) {
+): Promise<ServerConnection> {
   const tls = await readTls(input, context);
   const { names, urls, isTls } = readServers(input, context, tls);
   const token = tokenOf(input, context);
@@ -87,37 +83,23 @@ async function readServerFlags(
   const onFound = () => {
     hasOwnToken = true;
   };
-  const { certificate, ...anonymousTls } = tls;
-  // A runtime presents its certificate before it has verified the server.
-  const connectForProbe = (url: string) =>
-    context.connect(url, urls.includes(url) ? tls : anonymousTls);
-  const warn = (message: string) => context.say(`Warning: ${message}`);
-  const checks = healthChecks(urls, connectForProbe, new SystemClock(), warn);
-  const connect = (url: string) => {
-    const source = token ?? (urls.includes(url) ? ownToken(url, tls, context, onFound) : undefined);
-    const connection = context.connect(url, tls, source);
-    return checks.watched(url, isForUpgrade ? connection : needingOwnVersion(connection));
-  };
-  const places = urls.map((url, at) => ({
-    name: names[at] ?? url,
-    connection: connect(url),
-    connect: () => connect(url),
-  }));
+  const ownTokens = new Map(urls.map((url) => [url, ownToken(url, tls, context, onFound)]));
   const timeoutMs = input.read("timeout", DURATION) ?? TIMEOUT_MS;
   const doubt = tls.certificate === undefined ? "" : "; the server may have rejected --client-cert";
   const lostHint = isTls ? doubt : "; if the server uses TLS, add https:// or --tls-ca";
   const direct = readValue(flagOrEnv("direct", input, context) ?? "on", "--direct", DIRECT);
-  const leaders: LeaderAccess = {
+  const connection = context.connect({
     urls,
-    connect,
+    tls,
+    isForUpgrade,
+    tokenFor: (url) => (token ?? ownTokens.get(url))?.(),
     // An administrator token goes only to its own server, so at any other the command would be anonymous.
-    isAllowed: () => !hasOwnToken,
+    seeksLeaders: () => direct === "on" && !hasOwnToken,
     // The system's roots vouch for any host on the internet. The user's own CA vouches for the cluster.
-    trusts: () => (isTls ? tls.ca !== undefined : token === undefined),
-    connectForProbe,
-  };
-  const callOptions = { timeoutMs, signal: context.interrupted };
-  return { places, checks, callOptions, lostHint, leaders: direct === "on" ? leaders : undefined };
+    trustsLeaders: isTls ? tls.ca !== undefined : token === undefined,
+    warn: (message) => context.say(`Warning: ${message}`),
+  });
+  return serverConnection(connection, names, { timeoutMs, signal: context.interrupted }, lostHint);
 }
 
 /** The servers as the user wrote them, and their URLs. @throws {UsageError} */
@@ -301,12 +283,7 @@ export async function withServer<T>(
   work: (server: ServerConnection) => Promise<T>,
   { isForUpgrade = false }: Pick<ServerCommand, "isForUpgrade"> = {},
 ): Promise<T> {
-  const { places, checks, callOptions, lostHint, leaders } = await readServerFlags(
-    input,
-    context,
-    isForUpgrade,
-  );
-  const server = serverConnection(places, callOptions, lostHint, leaders);
+  const server = await connectByFlags(input, context, isForUpgrade);
   try {
     return await work(server);
   } catch (thrown) {
@@ -317,7 +294,6 @@ export async function withServer<T>(
       : error;
   } finally {
     server.close();
-    checks.close();
   }
 }
 
@@ -387,25 +363,16 @@ export type ServerConnection = ReturnType<typeof serverConnection>;
 /**
  * The server that a command calls, or several: then the next one is called when one fails.
  *
+ * @param names the addresses as the user wrote them, in the order of the connection's URLs
  * @param callOptions the time limit and the user's interrupt, which calls of the clients have unless they set a time limit
  * @param lostHint possible causes of a lost connection, for its message
- * @param leaders its URLs are those of `places`, in the same order. Without it, the servers forward calls to leaders
  */
 export function serverConnection(
-  places: readonly Place[],
+  { calls, transport, close }: Connection,
+  names: readonly string[],
   callOptions: { readonly timeoutMs: number; readonly signal: AbortSignal },
   lostHint: string,
-  leaders?: LeaderAccess,
 ) {
-  const names = places.map(({ name }) => name);
-  const all = failover(places);
-  // A single server needs no failover.
-  const [first, ...others] = places;
-  const usual: Transport = others.length === 0 && first ? first.connection.transport : all;
-  const routing =
-    leaders && leaderRouting(usual, () => leaders.urls[names.indexOf(all.name)] ?? "", leaders);
-  const transport = routing?.transport ?? usual;
-  const extras: { close(): void }[] = [];
   const limited = withLimits(transport, callOptions);
   const log = createClient(LogService, limited);
   const topics = createClient(TopicService, limited);
@@ -425,22 +392,14 @@ export function serverConnection(
     names,
     /** That of the server which is called now. */
     get name(): string {
-      return all.name;
+      return names[calls.urls.indexOf(calls.servers.current)] ?? "";
     },
     /** The address of the leader at which the last call has failed; undefined if it did not fail at a leader. */
     get lostAt(): string | undefined {
-      return routing?.lostAt;
+      return calls.lostAt;
     },
     /** The route of a stream of appends. */
-    toWrite: (topic: string): WriteRoute => routing?.toWrite(topic) ?? { transport },
-    /** Further connections to the same servers, for more streams than one can carry. */
-    connectAgain(): Transport {
-      const again = failover(
-        places.map((place) => ({ ...place, connection: place.connect?.() ?? place.connection })),
-      );
-      extras.push(again);
-      return again;
-    },
+    toWrite: (topic: string) => calls.toWrite(topic),
     listTopics: (namePrefix = "") =>
       itemsOf("topics", (page) => topics.listTopics({ namePrefix, ...page })),
     listGroups: (topic: string) =>
@@ -468,18 +427,12 @@ export function serverConnection(
       const what =
         failure.code === Code.DeadlineExceeded ? "the request timed out" : failure.message;
       const hint = failure.message === CONNECTION_LOST ? lostHint : "";
-      return new CommandError(
-        `Cannot call ${routing?.lostAt ?? names.join(", ")}: ${what}${hint}`,
-        {
-          exitCode: exitCodeOf(failure),
-          cause: error,
-        },
-      );
+      return new CommandError(`Cannot call ${calls.lostAt ?? names.join(", ")}: ${what}${hint}`, {
+        exitCode: exitCodeOf(failure),
+        cause: error,
+      });
     },
-    close(): void {
-      routing?.close();
-      for (const connections of [all, ...extras]) connections.close();
-    },
+    close,
   };
 }
 

@@ -27,6 +27,9 @@ const REPEAT_MS = 10_000;
 /** How often a call looks for the end of another call's survey. */
 const POLL_MS = 10;
 
+/** The beginning of the fault of all addresses while the client cannot choose a cluster. */
+export const SEVERAL_CLUSTERS = "the addresses lead to different clusters";
+
 /**
  * Makes a health check, and returns the ID of the cluster. The ID is empty if the address is serving but reports none, as a
  * proxy may. Otherwise it returns undefined or rejects.
@@ -93,7 +96,7 @@ export class ClusterChoice {
   #faultOf(url: string): string | undefined {
     if (this.isUndecided) {
       const all = [...this.#reported].map(([one, id]) => `${one} to ${id}`).sort();
-      return `the addresses lead to different clusters (${all.join(", ")}); stop the wrong server, or remove its address`;
+      return `${SEVERAL_CLUSTERS} (${all.join(", ")}); stop the wrong server, or remove its address`;
     }
     const id = this.#reported.get(url);
     if (id === undefined || id === this.id) return undefined;

@@ -8,8 +8,6 @@ export interface Failure extends CallFailure {
   /** Undefined when the error did not come from a proglog server: a lost connection, a proxy. */
   readonly reason: Reason | undefined;
   readonly metadata: Readonly<Record<string, string>>;
-  /** No server has seen the call: no connection could be made. */
-  readonly isUnsent: boolean;
   /** By `outcome` in the metadata, or what its absence means. */
   readonly mayBeDone: boolean;
 }

@@ -5,7 +5,7 @@ import { type Abortable, AbortSource } from "../base/abortable.ts";
 import type { Clock } from "../base/environment.ts";
 import { ProglogError } from "../base/errors.ts";
 import { type HostPort, parseHostPort } from "../base/text.ts";
-import { KIB, MIB } from "../base/units.ts";
+import { MIB } from "../base/units.ts";
 import { onDeadline } from "../base/wait.ts";
 import { refusalOfServer } from "../platform/certificate-trust.ts";
 import { lookup } from "../platform/lookup.ts";
@@ -22,8 +22,7 @@ export interface ClientTls {
   readonly key?: string | Buffer;
 }
 
-/** Bytes of one response that may be under way to us at first, and wait while it is paused. */
-const SHARED_WINDOW_BYTES = 128 * KIB;
+/** As `windowBytes` in the limits, for a connection with one call. */
 const DEDICATED_WINDOW_BYTES = MIB;
 
 /** A call to another server, as its caller uses it. */
@@ -151,7 +150,7 @@ export class HttpClient implements HttpCalls {
     const forgetUnused = () => {
       if (connections.length === 0 && pool.dialling === undefined) this.#pools.delete(address);
     };
-    pool.dialling ??= this.#dial(address, SHARED_WINDOW_BYTES, this.#closing)
+    pool.dialling ??= this.#dial(address, this.#limits.windowBytes, this.#closing)
       .then((connection) => {
         connections.push(connection);
         if (this.#closing.reason !== undefined) connection.destroy();

@@ -65,6 +65,7 @@ class SimExchange implements HttpCall {
   /** Parts of the response that wait for the reader. */
   #inbox: (() => void)[] = [];
   #header: HttpHeaders | undefined;
+  response: { readonly status: number; readonly headers: HttpHeaders } | undefined;
   /** Called when the header has come. */
   onHeader: (status: number, fields: HttpHeaders) => void = () => {};
 
@@ -126,6 +127,7 @@ class SimExchange implements HttpCall {
         return;
       }
       this.#header = { ...header, ":status": `${status}` };
+      this.response = { status, headers: header };
       this.onHeader(status, header);
     });
   }

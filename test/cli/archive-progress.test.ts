@@ -8,7 +8,7 @@ import { test } from "node:test";
 import type { Transport } from "@connectrpc/connect";
 import { SliceMeter } from "../../src/archive/restoring/progress.ts";
 import { BACKUP_STEPS, RESTORE_STEPS, TopicProgress } from "../../src/cli/backup/topic-progress.ts";
-import { connect } from "../../src/cli/client/transport.ts";
+import { connect } from "../../src/cli/client/connection.ts";
 import { parseCommandLine } from "../../src/cli/command.ts";
 import { allCommands } from "../../src/cli/command-table.ts";
 import { CommandContext } from "../../src/cli/context.ts";
@@ -65,12 +65,12 @@ async function linesOf(words: readonly string[]): Promise<string[]> {
   class Context extends CommandContext {
     override readonly isStderrTerminal = true;
     override readonly connect: typeof connect = (...args) => {
-      const { transport, close } = connect(...args);
+      const { transport, ...connection } = connect(...args);
       const unary: Transport["unary"] = (...call) => {
         sample();
         return transport.unary(...call);
       };
-      return { transport: { ...transport, unary }, close };
+      return { ...connection, transport: { ...transport, unary } };
     };
     override showProgress(_use: unknown, text: () => string): () => void {
       sample = () => lines.push(text().replace(/, (\S+\/s|\S+ left)/g, ""));

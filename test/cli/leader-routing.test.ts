@@ -1,9 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type ConnectRouter, createRouterTransport } from "@connectrpc/connect";
+import type { ConnectRouter } from "@connectrpc/connect";
 import { FORWARDED_TO_HEADER, SERVER_ID_HEADER } from "../../src/base/routing-headers.ts";
-import { healthChecks } from "../../src/cli/client/health-checks.ts";
-import { leaderRouting } from "../../src/cli/client/leader-routing.ts";
+import { connect } from "../../src/cli/client/connection.ts";
 import { PipelinedWriter } from "../../src/cli/client/pipelined-writer.ts";
 import {
   Health,
@@ -12,6 +11,7 @@ import {
 import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { SeededRandom } from "../../src/testing/random.ts";
 import { SimClock, settle } from "../../src/testing/sim-clock.ts";
+import { routerPool } from "./support/router-pool.ts";
 
 const SEED = "http://seed:1";
 const BATCH = { bytes: new Uint8Array(), recordCount: 1 };
@@ -36,13 +36,11 @@ test("an open stream probes its leader only while a batch waits for its acknowle
       }
     });
   };
-  const connectForProbe = () => ({ transport: createRouterTransport(serverOf(true)), close() {} });
-  const checks = healthChecks([SEED], connectForProbe, clock);
-  const connect = (url: string) => checks.watched(url, connectForProbe());
-  const access = { urls: [SEED], trusts: () => true, connect, connectForProbe };
-  const routing = leaderRouting(createRouterTransport(serverOf(false)), () => SEED, access, clock);
+  const pool = routerPool((address) => ({ routes: serverOf(address === "leader:1") }));
+  const direct = { seeksLeaders: () => true, trustsLeaders: true };
+  const routing = connect({ urls: [SEED], ...direct, clock, openPool: () => pool });
   const writer = new PipelinedWriter({
-    ...routing.toWrite("t"),
+    ...routing.calls.toWrite("t"),
     producer: { id: "p", epoch: 1, inFlightMax: 5 },
     topic: "t",
     topicId: 1,

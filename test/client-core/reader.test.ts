@@ -187,7 +187,7 @@ test("a read with an end fails at a stalled server that sends only heartbeats", 
   const clock = new SimClock();
   let streamCount = 0;
   const calls = {
-    ...connectCalls(),
+    ...connectCalls(new ScriptedTransport([]) as unknown as Transport),
     async *consumeStream(_request: Uint8Array, signal: AbortSignal) {
       for (streamCount += 1; ; await pause(clock, 2_500, signal)) yield [];
     },

@@ -1,6 +1,6 @@
 import { fromBinary } from "@bufbuild/protobuf";
 import { EmptySchema } from "@bufbuild/protobuf/wkt";
-import { Code, ConnectError, createContextValues, type Transport } from "@connectrpc/connect";
+import { Code, ConnectError, type Transport } from "@connectrpc/connect";
 import type { PartitionCalls } from "../../client-core/partitioned-reader.ts";
 import type { ReadCalls } from "../../client-core/reader.ts";
 import {
@@ -28,26 +28,13 @@ export function consumeCall(transport: Transport, timeoutMs: number): PartitionC
   };
 }
 
-/** The reader's calls over transports of the Connect library. A stream takes the one that has the fewest. */
-export function connectCalls(...transports: readonly Transport[]): ReadCalls {
-  const routes = transports.map((transport) => ({ transport, streamCount: 0 }));
+/** The reader's calls over a transport of the Connect library. */
+export function connectCalls(transport: Transport): ReadCalls {
   return {
     async *consumeStream(request, signal) {
-      const route = routes.reduce((best, one) => (one.streamCount < best.streamCount ? one : best));
-      route.streamCount += 1;
-      try {
-        const response = await route.transport.stream(
-          RAW_CONSUME_STREAM,
-          signal,
-          0,
-          undefined,
-          each([fromBinary(ConsumeStreamRequestSchema, request)]),
-          createContextValues(),
-        );
-        for await (const message of response.message) yield message.$unknown ?? [];
-      } finally {
-        route.streamCount -= 1;
-      }
+      const input = each([fromBinary(ConsumeStreamRequestSchema, request)]);
+      const response = await transport.stream(RAW_CONSUME_STREAM, signal, 0, undefined, input);
+      for await (const message of response.message) yield message.$unknown ?? [];
     },
     failureOf,
     timeoutError: (message) => new ConnectError(message, Code.DeadlineExceeded),

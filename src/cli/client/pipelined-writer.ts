@@ -17,8 +17,7 @@ import { isUnavailable } from "../../client-core/servers.ts";
 import { PRODUCE_STREAM_REQUEST_BATCHES_NUMBER } from "../../gen/fields.ts";
 import { LogService, type ProduceResponse } from "../../gen/proglog/v1/log_service_pb.ts";
 import { failureOf } from "./failure.ts";
-import { IS_WAITING } from "./health-checks.ts";
-import type { WriteRoute } from "./leader-routing.ts";
+import { IS_WAITING, type WriteRoute } from "./transport.ts";
 
 /** ProduceStream with its requests left in their encoding, as the reader has the responses. */
 const RAW_PRODUCE_STREAM = { ...LogService.method.produceStream, input: EmptySchema };

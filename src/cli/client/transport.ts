@@ -1,171 +1,245 @@
-import type { Http2Session, SecureClientSessionOptions } from "node:http2";
-import { Code, ConnectError, type Interceptor, type Transport } from "@connectrpc/connect";
-import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
-import { CONNECTION_LIMIT_TEXT } from "../../base/connection-limit.ts";
-import { addresseeOf, SERVER_ID_HEADER } from "../../base/routing-headers.ts";
-import { withBlockCalls } from "./block-calls.ts";
-import { unsentError } from "./failure.ts";
+/** The library's calls, with their failover, health checks and leader routing, as a `Transport` for generated clients. */
+import {
+  create,
+  type DescMessage,
+  type DescMethod,
+  fromBinary,
+  type MessageInitShape,
+  toBinary,
+} from "@bufbuild/protobuf";
+import { MethodOptions_IdempotencyLevel as Idempotency } from "@bufbuild/protobuf/wkt";
+import { Code, ConnectError, createContextKey, type Transport } from "@connectrpc/connect";
+import { onAbort } from "../../base/abortable.ts";
+import { EMPTY_BYTES } from "../../base/bytes.ts";
+import { FORWARDED_TO_HEADER } from "../../base/routing-headers.ts";
+import { isRepeatableMethod } from "../../client-core/address-health.ts";
+import type { Leader } from "../../client-core/leaders.ts";
+import { envelope, messagesIn } from "../../sdk/transport/envelopes.ts";
+import { type CallExtras, toLogError } from "../../sdk/transport/fetch-calls.ts";
+import { LeaderCalls } from "../../sdk/transport/leader-calls.ts";
+import { toConnectError } from "./failure.ts";
 
-/**
- * Bytes that a connection and each of its streams may have under way to us.
- * HTTP/2's own 64 KiB would hold a far server to 64 KiB a round trip.
- */
-const WINDOW_BYTES = 8 * 2 ** 20;
-const SETTINGS = { initialWindowSize: WINDOW_BYTES };
+/** In the context of a stream of requests that can be sent again: returns true while one of them waits for its response. */
+export const IS_WAITING = createContextKey<(() => boolean) | undefined>(undefined);
 
-/** When a silent connection is asked for a sign of life, and how long it may take to give one. */
-const PINGS = { pingIntervalMs: 30_000, pingTimeoutMs: 10_000 };
-
-/** The CA to trust, and the certificate to show. */
-export interface TransportTls {
-  /** CA of the server's certificate, PEM. Default: those the system trusts. */
-  readonly ca?: string;
-  /** Certificate and key by which the server knows us, PEM. */
-  readonly certificate?: { readonly cert: string; readonly key: string };
-}
-
-/**
- * What Node's HTTP/2 may keep of one connection. Its default of 10 MB makes it reset
- * answers while several large batches are on their way.
- */
-const SESSION_MEMORY_MIB = 1024;
-
-/** A connection to one server, opened by the first call and again after it was lost. */
-export interface Connection {
+/** The route of a stream of appends to one topic. */
+export interface WriteRoute {
   readonly transport: Transport;
-  close(): void;
+  /** The server to which a new stream would go; undefined: the usual one. */
+  readonly leader?: () => Leader | undefined;
 }
 
-/**
- * Speaks gRPC over HTTP/2.
- *
- * @param url where the server is: `http://HOST:PORT` or `https://HOST:PORT`
- * @param token says who calls; asked for each call, since tokens are replaced
- */
-export function connect(
-  url: string,
-  { ca, certificate }: TransportTls = {},
-  token?: () => Promise<string | undefined>,
-  pings = PINGS,
-): Connection {
-  const manager = new WideSessionManager(url, pings, {
-    settings: SETTINGS,
-    maxSessionMemory: SESSION_MEMORY_MIB,
-    ...(ca === undefined ? {} : { ca }),
-    ...certificate,
-  });
-  const authorize: Interceptor = (next) => async (request) => {
-    const found = await token?.();
-    if (found !== undefined) request.header.set("authorization", `Bearer ${found}`);
-    return await next(request);
-  };
-  const interceptors = token === undefined ? [] : [authorize];
-  const library = createGrpcTransport({
-    baseUrl: url,
-    sessionManager: manager,
-    // Batches are written once and read once: compressing them costs more than it saves here.
-    acceptCompression: [],
-    interceptors,
-  });
-  const transport = withBlockCalls(library, manager, url, interceptors);
-  return { transport, close: () => manager.abort() };
-}
+const STREAM = "connect+proto";
 
-/** Makes servers that are older than this program refuse the calls of a connection. */
-export function needingOwnVersion({ transport, close }: Connection): Connection {
-  const named = (header: ConstructorParameters<typeof Headers>[0]) => {
-    const headers = new Headers(header);
-    headers.set(SERVER_ID_HEADER, addresseeOf(headers.get(SERVER_ID_HEADER) ?? undefined));
-    return headers;
-  };
-  return {
-    transport: {
-      unary: (method, signal, timeoutMs, header, ...call) =>
-        transport.unary(method, signal, timeoutMs, named(header), ...call),
-      stream: (method, signal, timeoutMs, header, ...call) =>
-        transport.stream(method, signal, timeoutMs, named(header), ...call),
-    },
-    close,
-  };
-}
+export class CommandCalls extends LeaderCalls {
+  /** The address of the leader at which the last call has failed; undefined if it did not fail at a leader. */
+  lostAt: string | undefined;
 
-type Request = Http2SessionManager["request"];
-type Stream = Awaited<ReturnType<Request>>;
-
-/**
- * Adds four things to the library's connection: the connection's own window, for which there is no setting, the reason
- * for which a server has refused it, the right code for calls that get no response, and a probe that every proxy answers.
- */
-class WideSessionManager extends Http2SessionManager {
-  /** The open streams of each connection. */
-  readonly #streams = new WeakMap<object, Set<Stream>>();
-
-  readonly #pingTimeoutMs: number;
-
-  constructor(url: string, pings: typeof PINGS, options: SecureClientSessionOptions) {
-    super(url, pings, options);
-    this.#pingTimeoutMs = pings.pingTimeoutMs;
+  toWrite(topic: string): WriteRoute {
+    return { transport: this.transport(topic), leader: () => this.leaders.leaderOf(topic) };
   }
 
-  override async request(...call: Parameters<Request>): ReturnType<Request> {
-    const stream = await super.request(...call);
-    const { session } = stream;
-    const streams = session && (this.#streams.get(session) ?? this.#adopt(session));
-    streams?.add(stream);
-    // The library would report an internal error if the server ends the connection in good order before it responds.
-    let isAnswered = false;
-    stream.once("response", () => {
-      isAnswered = true;
-    });
-    stream.once("close", () => {
-      streams?.delete(stream);
-      if (isAnswered || stream.rstCode !== 0) return;
-      stream.emit(
-        "error",
-        new ConnectError("the stream was closed without a response", Code.Unavailable),
-      );
-    });
-    return stream;
+  endProbes(): void {
+    this.leaders.endProbes();
   }
 
-  #adopt(session: NonNullable<Stream["session"]>): Set<Stream> {
-    const streams = new Set<Stream>();
-    this.#streams.set(session, streams);
-    session.setLocalWindowSize(WINDOW_BYTES);
-    askTwice(session, this.#pingTimeoutMs / 2);
-    // Its streams report it; without a listener it would end the process.
-    session.on("error", () => {});
-    // The errors that the runtimes give to the streams lack this text.
-    session.on("goaway", (_code, _lastId, text) => {
-      if (`${text}` !== CONNECTION_LIMIT_TEXT) return;
-      const message = `${text}; retry later, or raise --connections-max on the server`;
-      for (const stream of streams) stream.emit("error", unsentError(message));
-    });
-    return streams;
-  }
-}
-
-/**
- * Makes the pings of a session send SETTINGS too, if no answer has come after `waitMs`. A proxy may ignore PING, but
- * HTTP/2 does not work unless it acknowledges SETTINGS.
- */
-function askTwice(session: Http2Session, waitMs: number): void {
-  const sendPing = session.ping.bind(session);
-  const ping = (onAnswer: (error: null, durationMs: number) => void) => {
-    let isAnswered = false;
-    // After an error, such as too many unanswered pings, the caller's timeout still applies.
-    const answer = (error: Error | null) => {
-      if (error || isAnswered) return;
-      isAnswered = true;
-      clearTimeout(timer);
-      onAnswer(null, 0);
+  /** Its responses have no header fields. @param topic streams of requests go to its leader */
+  transport(topic = ""): Transport {
+    return {
+      unary: async (method, signal, timeoutMs, header, input) => {
+        const extras = extrasOf(method, header);
+        const bytes = await this.#unary(
+          method,
+          encode(method.input, input),
+          signal,
+          timeoutMs,
+          extras,
+        );
+        const message = fromBinary(method.output, bytes);
+        return { ...responseOf(method), stream: false, method, message };
+      },
+      stream: async (method, signal, timeoutMs, header, input, values) => {
+        const isWaiting = values?.get(IS_WAITING);
+        const extras = {
+          ...extrasOf(method, header),
+          ...(isWaiting && { isWaiting, isRepeatable: true }),
+        };
+        const parts = (async function* () {
+          for await (const message of input) yield envelope(encode(method.input, message));
+        })();
+        const call = this.#begin(signal, timeoutMs);
+        const messages =
+          method.methodKind === "server_streaming"
+            ? this.#read(nameOf(method), parts, call.signal, timeoutMs, extras)
+            : this.#exchange(nameOf(method), topic, call.signal, timeoutMs, {
+                ...extras,
+                laterParts: parts,
+              });
+        const message = this.#decoded(method.output, messages, signal, call.end);
+        return { ...responseOf(method), stream: true, method, message };
+      },
     };
-    const timer = setTimeout(() => {
-      if (!session.destroyed) session.settings(SETTINGS, answer);
-    }, waitMs).unref();
-    sendPing(answer);
-  };
-  Object.assign(session, { ping });
+  }
+
+  /** The call is made again at the next server only when nothing can have come of it, or when that does no harm. */
+  async #unary(
+    method: DescMethod,
+    body: Uint8Array,
+    signal: AbortSignal | undefined,
+    timeoutMs: number | undefined,
+    extras: CallExtras,
+  ): Promise<Uint8Array> {
+    const isIdempotent = method.idempotency !== Idempotency.IDEMPOTENCY_UNKNOWN;
+    // One server that does not answer must leave time for the others.
+    const tryMs = isIdempotent ? timeoutMs && Math.ceil(timeoutMs / this.urls.length) : timeoutMs;
+    const attempt = async (server: string) => {
+      const call = this.#begin(signal, tryMs);
+      const answering = this.post(
+        server,
+        nameOf(method),
+        "proto",
+        body,
+        call.signal,
+        tryMs,
+        extras,
+      );
+      return new Uint8Array(await (await answering.finally(call.end)).arrayBuffer());
+    };
+    try {
+      return await this.servers.inTurn(
+        signal,
+        isIdempotent || extras.isRepeatable === true,
+        attempt,
+      );
+    } catch (thrown) {
+      throw this.#errorOf(thrown, signal);
+    }
+  }
+
+  /** Each server is tried until one sends a message. A stream that breaks later is its user's to begin again. */
+  async *#read(
+    method: string,
+    parts: AsyncIterable<Uint8Array>,
+    signal: AbortSignal,
+    timeoutMs: number | undefined,
+    extras: CallExtras,
+  ): AsyncGenerator<Uint8Array> {
+    let body: Uint8Array = EMPTY_BYTES;
+    for await (const part of parts) body = part;
+    const { server, messages, first } = await this.servers.inTurn(signal, true, async (server) => {
+      const answer = await this.post(server, method, STREAM, body, signal, timeoutMs, extras);
+      const messages = messagesIn(answer.body, server);
+      return { server, messages, first: await messages.next() };
+    });
+    try {
+      if (!first.done) yield first.value;
+      yield* messages;
+    } catch (thrown) {
+      this.servers.leave(server, toLogError(thrown), signal);
+      throw thrown;
+    }
+  }
+
+  /** A stream in both directions is sent to one server only. */
+  async *#exchange(
+    method: string,
+    topic: string,
+    signal: AbortSignal,
+    timeoutMs: number | undefined,
+    extras: CallExtras,
+  ): AsyncGenerator<Uint8Array> {
+    const attempt = this.leaders.begin(topic, this.leaders.leaderOf(topic));
+    const usual = this.servers.current;
+    const url = attempt.leader?.url ?? usual;
+    try {
+      const answer = await this.postTo(
+        attempt.leader,
+        usual,
+        method,
+        STREAM,
+        EMPTY_BYTES,
+        signal,
+        timeoutMs,
+        extras,
+      );
+      for await (const message of messagesIn(answer.body, url)) {
+        attempt.answered(url, answer.headers.get(FORWARDED_TO_HEADER));
+        yield message;
+      }
+    } catch (thrown) {
+      const error = toLogError(thrown, url);
+      if (url !== usual) this.servers.directFailures.set(error, url);
+      attempt.failed(error);
+      this.servers.leave(usual, error, signal);
+      throw error;
+    } finally {
+      attempt.end();
+    }
+  }
+
+  async *#decoded<Output extends DescMessage>(
+    output: Output,
+    messages: AsyncIterable<Uint8Array>,
+    signal: AbortSignal | undefined,
+    end: () => void,
+  ) {
+    try {
+      for await (const message of messages) yield fromBinary(output, message);
+    } catch (thrown) {
+      throw this.#errorOf(thrown, signal);
+    } finally {
+      end();
+    }
+  }
+
+  /** @param timeoutMs 0 or undefined: no limit @returns a signal for the caller's and the time limit */
+  #begin(signal: AbortSignal | undefined, timeoutMs: number | undefined) {
+    this.lostAt = undefined;
+    const ending = new AbortController();
+    const late = () => ending.abort(this.timeoutError("the request timed out"));
+    const cancel = timeoutMs ? this.clock.schedule(timeoutMs, late) : undefined;
+    // The copy avoids Node.js's warning about many listeners on the caller's signal.
+    const stop = signal && onAbort(AbortSignal.any([signal]), () => ending.abort(signal.reason));
+    return {
+      signal: ending.signal,
+      end() {
+        cancel?.();
+        stop?.();
+      },
+    };
+  }
+
+  #errorOf(thrown: unknown, signal: AbortSignal | undefined): ConnectError {
+    if (signal?.aborted) return ConnectError.from(signal.reason, Code.Canceled);
+    const error = toLogError(thrown);
+    const leader = this.servers.directFailures.get(error);
+    this.lostAt = leader && new URL(leader).host;
+    return toConnectError(error);
+  }
+}
+
+/** Such as `LogService/Produce`. */
+function nameOf({ parent, name }: DescMethod): string {
+  return `${parent.name}/${name}`;
+}
+
+function extrasOf(
+  method: DescMethod,
+  header: ConstructorParameters<typeof Headers>[0],
+): CallExtras {
+  const headers = header === undefined ? {} : Object.fromEntries(new Headers(header));
+  return { headers, isRepeatable: isRepeatableMethod(nameOf(method)) };
+}
+
+function responseOf({ parent }: DescMethod) {
+  return { service: parent, header: new Headers(), trailer: new Headers() };
+}
+
+function encode<Input extends DescMessage>(
+  desc: Input,
+  message: MessageInitShape<Input>,
+): Uint8Array {
+  return toBinary(desc, create(desc, message));
 }
 
 /** The items as a stream. */

@@ -10,7 +10,7 @@ import { GIB, MIB, printDuration, printSize } from "../../base/units.ts";
 import { isAlive } from "../../platform/process.ts";
 import { resolveSettings } from "../../server/load-settings.ts";
 import { UNSYNCED_NAME } from "../../storage/layout.ts";
-import { connect } from "../client/transport.ts";
+import { connect } from "../client/connection.ts";
 import { type Command, type CommandInput, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { InterruptedError } from "../errors.ts";
@@ -216,10 +216,9 @@ async function withOwnServer<T>(
     const failed = Promise.withResolvers<never>();
     failed.promise.catch(() => {});
     const server = await Server.open(settings, SILENT_LOGGER, interrupted, failed.reject);
-    const connection = connect(`http://${server.address}`);
-    const places = [{ name: server.address, connection }];
+    const connection = connect({ urls: [`http://${server.address}`] });
     const callOptions = { timeoutMs: 30_000, signal: interrupted };
-    const client = serverConnection(places, callOptions, "");
+    const client = serverConnection(connection, [server.address], callOptions, "");
     try {
       return await Promise.race([work(client), failed.promise]);
     } finally {

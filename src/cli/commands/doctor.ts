@@ -34,7 +34,7 @@ import { warnOfDates } from "../../server/tls-warnings.ts";
 import { versionInfo } from "../../server/version.ts";
 import { holderOf } from "../../storage/directory-lock.ts";
 import { readNodeFile } from "../../storage/node-file.ts";
-import type { TransportTls } from "../client/transport.ts";
+import type { TransportTls } from "../client/connection.ts";
 import { type Command, type CommandInput, commandInput, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { InterruptedError } from "../errors.ts";

@@ -26,9 +26,6 @@ const TRIES_MAX = 10;
 /** The longest wait for a page, which is that of a stream for a sign of life. */
 const PAGE_MS_MAX = 10_000;
 
-/** A server takes 1,000 streams on one connection, and the pages need some too. */
-const STREAMS_PER_CONNECTION = 900;
-
 const HELD_BACK = "The output omits the records that follow an open transaction";
 const HELD_UP = "An open transaction holds up earlier records; they will be shown when it ends";
 
@@ -207,10 +204,6 @@ function mergePartitions(
   const { topic, start, selection, isFollowing, signal } = wanted;
   const { topicId, partitionCount } = layout;
   const lost = new Set<number>();
-  const streams = [server.transport];
-  // A topic that is partitioned by client may grow.
-  if (isFollowing && (partitionCount > STREAMS_PER_CONNECTION || !layout.isByKey))
-    streams.push(server.connectAgain());
   const timeoutMs = Math.min(server.callOptions.timeoutMs || PAGE_MS_MAX, PAGE_MS_MAX);
   const reader = new PartitionedReader({
     ...commonOptions(server),
@@ -224,7 +217,7 @@ function mergePartitions(
     follows: isFollowing,
     isByKey: layout.isByKey,
     calls: {
-      ...connectCalls(...streams),
+      ...connectCalls(server.transport),
       consume: upToStableOffset(consumeCall(server.transport, timeoutMs), () => {
         if (!isFollowing) context.say(HELD_BACK);
       }),

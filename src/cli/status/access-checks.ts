@@ -1,7 +1,7 @@
 import { parseHostPort } from "../../base/text.ts";
 import { isLoopback } from "../../server/load-settings.ts";
+import type { TransportTls } from "../client/connection.ts";
 import { failureOf } from "../client/failure.ts";
-import type { TransportTls } from "../client/transport.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { type Diagnosis, fine, warning } from "./diagnosis.ts";
 

@@ -1,8 +1,8 @@
 import { timestampMs } from "@bufbuild/protobuf/wkt";
 import { certificatesIn } from "../../platform/certificate.ts";
 import { isDue } from "../../server/expiries.ts";
+import type { TransportTls } from "../client/connection.ts";
 import { failureOf } from "../client/failure.ts";
-import type { TransportTls } from "../client/transport.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { printRoughly } from "../time.ts";
 import { type Diagnosis, warning } from "./diagnosis.ts";

@@ -69,6 +69,8 @@ export class ClientConnection extends Endpoint<ClientStream> {
   #sinceMs: number;
   /** Checks since an unanswered ping; 0: there is none. */
   #unansweredChecks = 0;
+  /** Something has arrived since the last check. */
+  #hasRead = false;
 
   /** @param address of the server: with `scheme` a part of each request's header */
   constructor(
@@ -153,7 +155,12 @@ export class ClientConnection extends Endpoint<ClientStream> {
    * @param isKept it counts as in use even without calls
    */
   check(nowMs: number, limits: HttpClientLimits, isKept = false): void {
-    const { pingIntervalMs, pingTimeoutMs, idleMs } = limits;
+    const { pingIntervalMs, pingTimeoutMs, idleMs, mayHaveProxy } = limits;
+    if (mayHaveProxy && this.#hasRead) {
+      this.#unansweredChecks = 0;
+      this.#sinceMs = nowMs;
+    }
+    this.#hasRead = false;
     if (this.#unansweredChecks > 0) {
       this.#unansweredChecks += 1;
       const silentMs = (this.#unansweredChecks - 1) * (pingIntervalMs / CHECKS_PER_PING);
@@ -164,6 +171,7 @@ export class ClientConnection extends Endpoint<ClientStream> {
       this.#unansweredChecks = 1;
       this.#sinceMs = nowMs;
       this.frames.ping(0, PING_ALIVE);
+      if (mayHaveProxy) this.frames.settings([]);
     }
   }
 
@@ -187,6 +195,7 @@ export class ClientConnection extends Endpoint<ClientStream> {
   }
 
   protected read(chunk: Buffer): void {
+    this.#hasRead = true;
     this.incoming.read(chunk);
     const streams = this.#beforeHeader;
     if (streams.length === 0) return;
@@ -254,7 +263,7 @@ export class ClientConnection extends Endpoint<ClientStream> {
   }
 
   protected override onSettingsAck(): void {
-    this.#roundTripMs = this.#clock.monotonicMs() - this.#openedMs;
+    this.#roundTripMs ||= this.#clock.monotonicMs() - this.#openedMs;
   }
 
   protected onPingAck(): void {
@@ -479,6 +488,11 @@ export class ClientStream extends StreamState {
   sendWhole(body: Uint8Array): void {
     this.#connection.endRequest(this, body);
     this.#connection.flush();
+  }
+
+  /** Makes later calls use another connection. This one ends after its last call. */
+  retireConnection(): void {
+    if (this.isOpen) this.#connection.leave();
   }
 
   /** Aborts the call. The reader is not called any more. */

@@ -16,7 +16,18 @@ import { envelope, messagesIn } from "./envelopes.ts";
 const ANSWER_MS = 10_000;
 export const SLOW_LINE_BYTES_PER_MS = 32;
 
-export interface PostInit extends RequestInit {
+/** What a caller may add to a request. */
+export interface CallExtras {
+  readonly headers?: Readonly<Record<string, string>>;
+  /** Whether the call may be given up when its server fails a health check. By default, its method decides. */
+  readonly isRepeatable?: boolean;
+  /** These follow the body while the response is read, which only the CLI's `Fetch` can do. */
+  readonly laterParts?: AsyncIterable<Uint8Array>;
+  /** Returns false while none of those parts waits for its response. */
+  readonly isWaiting?: () => boolean;
+}
+
+export interface PostInit extends RequestInit, CallExtras {
   /** By their names in lower case. A `Headers` object is slow to fill and to read. */
   readonly headers: Readonly<Record<string, string>>;
   readonly body: Uint8Array<ArrayBuffer>;
@@ -97,6 +108,7 @@ export class FetchCalls implements ReadCalls {
    * Calls the current server; if that fails, the next call goes to another one.
    * @param leftMs how long its caller wants to wait
    * @param format "connect+proto" for streams, with envelopes in the request and in the response
+   * @param waitMs how long the server may wait before it answers
    * @throws {LogError}
    */
   async callOnce(
@@ -105,10 +117,11 @@ export class FetchCalls implements ReadCalls {
     leftMs: number,
     format?: string,
     signal?: AbortSignal,
+    waitMs = 0,
   ): Promise<Uint8Array> {
     const server = this.servers.current;
     try {
-      return await this.#ask(server, method, request, signal, 0, leftMs, format);
+      return await this.#ask(server, method, request, signal, waitMs, leftMs, format);
     } catch (thrown) {
       if (!signal?.aborted) this.servers.leave(server, toLogError(thrown));
       throw thrown;
@@ -186,7 +199,7 @@ export class FetchCalls implements ReadCalls {
     }
   }
 
-  /** @param serverId of the only server that may accept the request @throws {LogError} */
+  /** @throws {LogError} */
   protected async post(
     server: string,
     method: string,
@@ -194,13 +207,14 @@ export class FetchCalls implements ReadCalls {
     body: Uint8Array,
     signal: AbortSignal,
     timeoutMs?: number,
-    serverId?: string,
+    extras?: CallExtras,
   ): Promise<Answer> {
     const type = `application/${format}`;
     const headers: Record<string, string> = {
-      [SERVER_ID_HEADER]: addresseeOf(serverId),
+      [SERVER_ID_HEADER]: addresseeOf(),
       "content-type": type,
       "connect-protocol-version": "1",
+      ...extras?.headers,
     };
     if (timeoutMs) headers["connect-timeout-ms"] = `${timeoutMs}`;
     await this.loading;
@@ -210,6 +224,7 @@ export class FetchCalls implements ReadCalls {
     let answer: Answer;
     try {
       answer = await this.send(`${server}/proglog.v1.${method}`, {
+        ...extras,
         method: "POST",
         headers,
         body: body as Uint8Array<ArrayBuffer>,

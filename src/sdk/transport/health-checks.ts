@@ -12,6 +12,7 @@ import type { Logger } from "../types.ts";
 import { type Fetch, type FetchCalls, SLOW_LINE_BYTES_PER_MS } from "./fetch-calls.ts";
 
 const METHOD_PREFIX = "/proglog.v1.";
+export const HEALTH_PATH = "/grpc.health.v1.Health/Check";
 
 /** A HealthCheckResponse has two bytes: a tag, and the status. */
 const STATUS_BYTES = "2";
@@ -23,7 +24,7 @@ const SLOW_UPLOADS_MS = 60_000;
 
 /** Calls `grpc.health.v1.Health/Check` without a token. @returns no status if the response is not that of a health check */
 export async function askHealth(send: Fetch, url: string, signal: AbortSignal) {
-  const answer = await send(`${url}/grpc.health.v1.Health/Check`, {
+  const answer = await send(url + HEALTH_PATH, {
     method: "POST",
     headers: { "content-type": "application/proto" },
     body: new Uint8Array(),
@@ -75,8 +76,9 @@ export function watchHealth(
   let slowUntilMs = Number.NEGATIVE_INFINITY;
 
   const sendWatched = async (url: string, method: string, ...[target, init]: Parameters<Fetch>) => {
-    // Every append of this client has a producer.
-    const isRepeatable = method.startsWith("LogService/Produce") || isRepeatableMethod(method);
+    // Every append of the library has a producer.
+    const { isRepeatable = method.startsWith("LogService/Produce") || isRepeatableMethod(method) } =
+      init;
     const conflict = await cluster.check(url, init.signal);
     if (conflict !== undefined) throw unavailable(url, conflict, false);
     init.signal.throwIfAborted();
@@ -88,10 +90,11 @@ export function watchHealth(
     onAbort(init.signal, () => ending.abort(init.signal.reason));
     const waitFor = async <T>(work: Promise<T>, uploadBytes = 0): Promise<T> => {
       const slowMs = clock.monotonicMs() < slowUntilMs ? uploadBytes / SLOW_LINE_BYTES_PER_MS : 0;
-      const stop = health.watch(url, quietMsOf(method) + slowMs, (fault) => {
+      const onFault = (fault: string) => {
         if (uploadBytes > 0) slowUntilMs = clock.monotonicMs() + SLOW_UPLOADS_MS;
         if (isRepeatable) ending.abort(unavailable(url, fault, true));
-      });
+      };
+      const stop = health.watch(url, quietMsOf(method) + slowMs, onFault, init.isWaiting);
       try {
         return await work;
       } catch (thrown) {

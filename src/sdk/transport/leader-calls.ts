@@ -1,18 +1,25 @@
-import { FORWARDED_TO_HEADER, SERVER_ID_HEADER } from "../../base/routing-headers.ts";
-import { Leaders, needsLeader } from "../../client-core/leaders.ts";
+import { addresseeOf, FORWARDED_TO_HEADER, SERVER_ID_HEADER } from "../../base/routing-headers.ts";
+import { type Leader, Leaders, needsLeader } from "../../client-core/leaders.ts";
 import { type CallFailure, isUnavailable, Servers } from "../../client-core/servers.ts";
 import { contentsOf, FieldCursor } from "../../client-core/wire.ts";
 import { COMMIT_REQUEST_SETTLEMENT_TAG, PRODUCE_REQUEST_TOPIC_TAG } from "../../gen/fields.ts";
 import type { ConnectOptions } from "../types.ts";
 import { ENVELOPE_HEAD_BYTES } from "./envelopes.ts";
-import { type Answer, FetchCalls, type Platform, toLogError } from "./fetch-calls.ts";
+import {
+  type Answer,
+  type CallExtras,
+  FetchCalls,
+  type Platform,
+  toLogError,
+} from "./fetch-calls.ts";
 import { askHealth } from "./health-checks.ts";
 
 const decoder = new TextDecoder();
 
 /** The listed servers, which are not blamed for the failure of a call that has bypassed them. */
 class UsualServers extends Servers<string> {
-  readonly directFailures = new WeakSet<CallFailure>();
+  /** The URL of the leader at which each such call has failed. */
+  readonly directFailures = new WeakMap<CallFailure, string>();
 
   override leave(server: string, failure: CallFailure, signal?: AbortSignal): boolean {
     return this.directFailures.has(failure)
@@ -24,7 +31,7 @@ class UsualServers extends Servers<string> {
 /** Sends the calls that only a leader serves straight to it, by the rule of `client-core/leaders.ts`. */
 export class LeaderCalls extends FetchCalls {
   override readonly servers: UsualServers;
-  readonly #leaders: Leaders;
+  protected readonly leaders: Leaders;
 
   /** @param isReachable a check before each probe */
   constructor(
@@ -37,7 +44,7 @@ export class LeaderCalls extends FetchCalls {
     this.servers = new UsualServers(urls, toLogError);
     // With TLS, the runtime may hold a client certificate, and its public roots vouch for any host. A path means a proxy.
     const isOpen = token === undefined && urls.every((url) => /^http:\/\/[^/]+$/.test(url));
-    this.#leaders = new Leaders({
+    this.leaders = new Leaders({
       urls,
       clock: this.clock,
       random: this.random,
@@ -55,28 +62,48 @@ export class LeaderCalls extends FetchCalls {
     body: Uint8Array,
     signal: AbortSignal,
     timeoutMs?: number,
+    extras?: CallExtras,
   ): Promise<Answer> {
     // The partition of its settlement coordinates a transaction. Without one, the server chooses.
     const isCommit = method === "TransactionService/Commit";
     const routed = isCommit ? contentsOf(body, COMMIT_REQUEST_SETTLEMENT_TAG)[0] : body;
     if (!needsLeader(method) || routed === undefined)
-      return super.post(server, method, format, body, signal, timeoutMs);
+      return super.post(server, method, format, body, signal, timeoutMs, extras);
     const isStream = format !== "proto";
-    return this.#leaders.call(partitionOf(routed, isStream), async (attempt) => {
+    return this.leaders.call(partitionOf(routed, isStream), async (attempt) => {
       const { leader } = attempt;
       const url = leader?.url ?? server;
       try {
-        const answer = await super.post(url, method, format, body, signal, timeoutMs, leader?.id);
+        const answer = await this.postTo(
+          leader,
+          server,
+          method,
+          format,
+          body,
+          signal,
+          timeoutMs,
+          extras,
+        );
         // The leader may fall silent after the first message of a stream.
         const whole = leader && isStream ? new Response(await answer.arrayBuffer()) : answer;
         attempt.answered(url, answer.headers.get(FORWARDED_TO_HEADER));
         return whole;
       } catch (thrown) {
         const error = toLogError(thrown, url);
-        if (url !== server) this.servers.directFailures.add(error);
+        if (url !== server) this.servers.directFailures.set(error, url);
         throw error;
       }
     });
+  }
+
+  /** Sends a request that only `leader` may accept, or without one, sends it to `server`. */
+  protected postTo(
+    leader: Leader | undefined,
+    ...[server, method, format, body, signal, timeoutMs, extras]: Parameters<LeaderCalls["post"]>
+  ): Promise<Answer> {
+    const headers = { ...extras?.headers, [SERVER_ID_HEADER]: addresseeOf(leader?.id) };
+    const url = leader?.url ?? server;
+    return super.post(url, method, format, body, signal, timeoutMs, { ...extras, headers });
   }
 
   async #identify(url: string, signal: AbortSignal): Promise<string | undefined> {

@@ -150,7 +150,7 @@ function lostError(url: string, cause: unknown): LogError {
 }
 
 /** A complete response. A `Response` would create a stream for its body, which is slow. */
-class BufferedAnswer implements Answer {
+export class BufferedAnswer implements Answer {
   readonly status: number;
   readonly ok: boolean;
   readonly headers: Answer["headers"];

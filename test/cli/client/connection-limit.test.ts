@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createClient } from "@connectrpc/connect";
 import { EXIT } from "../../../src/base/command-errors.ts";
+import { connect } from "../../../src/cli/client/connection.ts";
 import { failureOf } from "../../../src/cli/client/failure.ts";
-import { connect } from "../../../src/cli/client/transport.ts";
 import { exitCodeOf } from "../../../src/cli/errors.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { openPort, RawConnection } from "../../support/in-process/ports.ts";
@@ -14,7 +14,7 @@ test("calls at a server's connection limit name it, have no effect, and exit wit
   const options = { limits: { connectionsMax: 1 }, isFromServer: () => false };
   const { port } = await openPort(t, () => {}, options);
   await RawConnection.open(t, port);
-  const { transport, close } = connect(`http://127.0.0.1:${port}`);
+  const { transport, close } = connect({ urls: [`http://127.0.0.1:${port}`] });
   t.after(close);
   const log = createClient(LogService, transport);
   for (const size of [1, 1_000_000]) {

@@ -1,22 +1,20 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { create } from "@bufbuild/protobuf";
-import { Code, ConnectError, createClient, type Transport } from "@connectrpc/connect";
+import { Code, ConnectError } from "@connectrpc/connect";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
 import type { Reason } from "../../../src/base/reasons.ts";
-import { failover as failoverOf } from "../../../src/cli/client/failover.ts";
+import { connect } from "../../../src/cli/client/connection.ts";
 import { failureOf } from "../../../src/cli/client/failure.ts";
+import { serverConnection } from "../../../src/cli/server-connection.ts";
 import {
-  ConsumeStreamResponseSchema,
-  LogService,
-  ProduceResponseSchema,
-} from "../../../src/gen/proglog/v1/log_service_pb.ts";
-import {
-  GetTopicResponseSchema,
-  TopicService,
-} from "../../../src/gen/proglog/v1/topic_service_pb.ts";
+  Health,
+  HealthCheckResponse_ServingStatus as Status,
+} from "../../../src/gen/health/v1/health_pb.ts";
+import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
+import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { ErrorMap } from "../../../src/rpc/calls/error-map.ts";
+import { type RoutedServer, routerPool } from "../support/router-pool.ts";
 
 const ERRORS = new ErrorMap(SILENT_LOGGER, "stub", () => {});
 
@@ -24,44 +22,49 @@ function refusal(reason: Reason, metadata: Record<string, string> = {}): Connect
   return ERRORS.encode(new ProglogError(reason, "Refused", { metadata }));
 }
 
-const refused = () =>
-  new ConnectError("gone", Code.Unavailable, undefined, undefined, { code: "ECONNREFUSED" });
-const broken = () =>
-  new ConnectError("gone", Code.Aborted, undefined, undefined, { code: "ECONNRESET" });
+const refused = () => Object.assign(new Error("gone"), { code: "ECONNREFUSED" });
+const broken = () => Object.assign(new Error("gone"), { code: "ECONNRESET" });
 
 /** Several servers; each fails its next calls with what it is given, then answers. */
-function servers(...scripts: (readonly (() => ConnectError)[])[]) {
+function servers(...scripts: (readonly (() => Error)[])[]) {
   const asked: string[] = [];
-  const timeouts: (number | undefined)[] = [];
-  const places = scripts.map((script, number) => {
+  const timeouts: number[] = [];
+  const names = scripts.map((_, number) => `server ${number}`);
+  const stubs = scripts.map((script, number): RoutedServer => {
     const failures = [...script];
-    const name = `server ${number}`;
-    const begin = () => {
-      asked.push(name);
-      const failure = failures.shift();
-      if (failure !== undefined) throw failure();
+    let failure: Error | undefined;
+    const respond = () => {
+      if (failure !== undefined) throw failure;
+      return {};
     };
-    const transport = {
-      async unary(method: { name: string }, _signal: unknown, timeoutMs: number | undefined) {
-        timeouts.push(timeoutMs);
-        begin();
-        const schema = method.name === "Produce" ? ProduceResponseSchema : GetTopicResponseSchema;
-        return { message: create(schema), header: new Headers(), trailer: new Headers() };
+    return {
+      onCall(path, fields) {
+        if (path.includes("Health")) return undefined;
+        asked.push(`server ${number}`);
+        timeouts.push(Number(fields.get("connect-timeout-ms")));
+        failure = failures.shift()?.();
+        if (failure === undefined || failure instanceof ConnectError) return undefined;
+        if (Reflect.get(failure, "code") === "ECONNREFUSED") throw failure;
+        return failure;
       },
-      async stream() {
-        const answer = async function* () {
-          yield create(ConsumeStreamResponseSchema, { resumeOffset: 1n });
-          begin();
-        };
-        return { message: answer() };
+      routes(router) {
+        router.rpc(Health.method.check, () => ({ status: Status.SERVING }));
+        router.rpc(TopicService.method.getTopic, respond);
+        router.service(LogService, {
+          produce: respond,
+          async *consumeStream(request) {
+            if (request.topic === "begun") yield {};
+            yield respond();
+          },
+        });
       },
-    } as unknown as Transport;
-    return { name, connection: { transport, close: () => asked.push(`close ${number}`) } };
+    };
   });
-  const failover = failoverOf(places);
-  const log = createClient(LogService, failover);
-  const topics = createClient(TopicService, failover);
-  return { failover, asked, timeouts, log, topics };
+  const pool = routerPool((address) => stubs[Number(address.split(":")[1]) - 1] ?? assert.fail());
+  const urls = scripts.map((_, number) => `http://stub:${number + 1}`);
+  const limits = { timeoutMs: 0, signal: new AbortController().signal };
+  const failover = serverConnection(connect({ urls, openPool: () => pool }), names, limits, "");
+  return { failover, asked, timeouts, log: failover.log, topics: failover.topics };
 }
 
 test("when no server can be reached each is tried once, and the error is the last one's", async () => {
@@ -139,19 +142,14 @@ test("what a server refuses for good is not asked elsewhere", async () => {
   }
 });
 
-test("a stream that breaks is begun at the next server by whoever wants to go on", async () => {
-  const { failover, log } = servers([broken], []);
-  const read = async () => {
-    for await (const _ of log.consumeStream({}));
+test("a stream goes to the next server by itself only before its first message", async () => {
+  const draining = () => refusal("DRAINING");
+  const { failover, log } = servers([draining], [draining], []);
+  const read = async (topic: string) => {
+    for await (const _ of log.consumeStream({ topic }));
   };
-  await assert.rejects(read());
+  await assert.rejects(read("begun"));
   assert.equal(failover.name, "server 1");
-  await read();
-  assert.equal(failover.name, "server 1");
-});
-
-test("all connections are closed", () => {
-  const { asked, failover } = servers([], []);
-  failover.close();
-  assert.deepEqual(asked, ["close 0", "close 1"]);
+  await read("");
+  assert.equal(failover.name, "server 2");
 });

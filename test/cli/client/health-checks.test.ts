@@ -1,27 +1,28 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createClient, createRouterTransport, type HandlerContext } from "@connectrpc/connect";
+import { type ConnectRouter, createClient, type HandlerContext } from "@connectrpc/connect";
 import { pause } from "../../../src/base/pause.ts";
-import { failover } from "../../../src/cli/client/failover.ts";
-import { healthChecks } from "../../../src/cli/client/health-checks.ts";
+import { connect } from "../../../src/cli/client/connection.ts";
 import {
   Health,
   HealthCheckResponse_ServingStatus as Status,
 } from "../../../src/gen/health/v1/health_pb.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { SimClock, settle } from "../../../src/testing/sim-clock.ts";
+import { routerPool } from "../support/router-pool.ts";
 
 /** Two servers, of which the first can be frozen. */
 function servers() {
   const clock = new SimClock();
   const world = { isFrozen: false, calls: [] as string[] };
-  const connect = (url: string) => {
+  const pool = routerPool((address) => {
+    const [url = ""] = address.split(":");
     const respond = async (_: unknown, { method, signal }: HandlerContext) => {
       if (method.parent === LogService) world.calls.push(url);
       if (world.isFrozen && url === "a") await pause(clock, 1e9, signal);
       return {};
     };
-    const transport = createRouterTransport((router) => {
+    const routes = (router: ConnectRouter) => {
       router.rpc(Health.method.check, (...call) =>
         respond(...call).then(() => ({ status: Status.SERVING })),
       );
@@ -33,14 +34,10 @@ function servers() {
           yield await respond(...call);
         },
       });
-    });
-    return { transport, close() {} };
-  };
-  const checks = healthChecks(["a", "b"], connect, clock);
-  const places = ["a", "b"].map((name) => ({
-    name,
-    connection: checks.watched(name, connect(name)),
-  }));
+    };
+    return { routes };
+  });
+  const { transport } = connect({ urls: ["http://a", "http://b"], clock, openPool: () => pool });
   /** @returns what has become of a call within five seconds after the freeze */
   const afterFreeze = async (call: () => Promise<unknown>) => {
     world.isFrozen = true;
@@ -51,7 +48,7 @@ function servers() {
     }
     return await Promise.race([result, "waiting"]);
   };
-  return { world, afterFreeze, log: createClient(LogService, failover(places)) };
+  return { world, afterFreeze, log: createClient(LogService, transport) };
 }
 
 test("a call that can be repeated moves from a silent server to the next", async () => {

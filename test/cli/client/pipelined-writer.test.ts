@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create } from "@bufbuild/protobuf";
 import { Code, ConnectError, type Transport } from "@connectrpc/connect";
+import { connectionError, toConnectError } from "../../../src/cli/client/failure.ts";
 import { PipelinedWriter, WriteError } from "../../../src/cli/client/pipelined-writer.ts";
 import { ProduceStreamResponseSchema } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { SeededRandom } from "../../../src/testing/random.ts";
@@ -159,7 +160,7 @@ test("what a failed stream says of its batches is known: refused, not appended, 
     [refusal("NO_QUORUM", "", { topic: "a", ...open }), { unknown: all }],
     [refusal("INTERNAL", ""), { unknown: all }],
     [new ConnectError("cut", Code.Unavailable), { unknown: all }],
-    [new ConnectError("", Code.Unavailable, undefined, undefined, dial), { missing: all }],
+    [toConnectError(connectionError(dial, false)), { missing: all }],
   ] as const) {
     const { refused, missing, unknown } = await failureWith(error);
     assert.deepEqual({ refused, missing, unknown }, { ...none, ...expected }, error.message);

@@ -4,8 +4,8 @@ import { createServer as createHttp2 } from "node:http2";
 import { type AddressInfo, createServer, type Server } from "node:net";
 import { test } from "node:test";
 import { Code, createClient } from "@connectrpc/connect";
+import { connect } from "../../../src/cli/client/connection.ts";
 import { failureOf } from "../../../src/cli/client/failure.ts";
-import { connect } from "../../../src/cli/client/transport.ts";
 import type { Failure } from "../../../src/client-core/failure.ts";
 import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 
@@ -14,7 +14,7 @@ import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 async function callTo(server: Server, scheme: "http" | "https"): Promise<Failure> {
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const { port } = server.address() as AddressInfo;
-  const connection = connect(`${scheme}://127.0.0.1:${port}`);
+  const connection = connect({ urls: [`${scheme}://127.0.0.1:${port}`] });
   try {
     await createClient(TopicService, connection.transport).getTopic({ topic: "x" });
   } catch (thrown) {
@@ -27,13 +27,13 @@ async function callTo(server: Server, scheme: "http" | "https"): Promise<Failure
 }
 
 test("a port without TLS is told from one with it", async () => {
-  const { message, code, isUnsent } = await callTo(createHttp2(), "https");
+  const { message, code, mayBeDone } = await callTo(createHttp2(), "https");
   assert.match(
     message,
     /^the server does not use TLS on this port; to connect in plain text, .* http:\/\//,
   );
   assert.equal(code, Code.Unavailable);
-  assert.equal(isUnsent, true);
+  assert.equal(mayBeDone, false);
 });
 
 test("a program that does not speak HTTP/2 is no proglog server", async () => {

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect } from "../../../src/cli/client/transport.ts";
+import { connect } from "../../../src/cli/client/connection.ts";
 import { parseCommandLine } from "../../../src/cli/command.ts";
 import { allCommands } from "../../../src/cli/command-table.ts";
 import { CommandContext } from "../../../src/cli/context.ts";
@@ -17,9 +17,10 @@ class RedirectedContext extends CommandContext {
 
   constructor(env: Readonly<Record<string, string>>, port: number) {
     super(env, [-1, -1, -1], new AbortController().signal, {});
-    this.connect = (url, ...rest) => {
-      this.urls.add(url);
-      return connect(`${new URL(url).protocol}//127.0.0.1:${port}`, ...rest);
+    this.connect = (options) => {
+      for (const url of options.urls) this.urls.add(url);
+      const urls = options.urls.map((url) => `${new URL(url).protocol}//127.0.0.1:${port}`);
+      return connect({ ...options, urls });
     };
   }
 

@@ -6,7 +6,7 @@ import type { Transport } from "@connectrpc/connect";
 import { findList } from "../../../src/archive/format/cluster-archive.ts";
 import { DirectoryStore } from "../../../src/archive/stores/directory-store.ts";
 import { REMEDIES, type Remedy } from "../../../src/cli/backup/remedies.ts";
-import { connect } from "../../../src/cli/client/transport.ts";
+import { connect } from "../../../src/cli/client/connection.ts";
 import { parseCommandLine } from "../../../src/cli/command.ts";
 import { allCommands } from "../../../src/cli/command-table.ts";
 import { CommandContext } from "../../../src/cli/context.ts";
@@ -96,14 +96,14 @@ export class ArchivedServer {
     let messages = "";
     class Context extends CommandContext {
       override readonly connect: typeof connect = (...args) => {
-        const { transport, close } = connect(...args);
+        const { transport, ...connection } = connect(...args);
         const unary: Transport["unary"] = async (called, signal, timeoutMs, header, input) => {
           if (called.name === method && Reflect.get(input, "topic") === topic)
             stop.abort(new InterruptedError());
           stop.signal.throwIfAborted();
           return await transport.unary(called, signal, timeoutMs, header, input);
         };
-        return { transport: { ...transport, unary }, close };
+        return { ...connection, transport: { ...transport, unary } };
       };
       override print(): void {}
       override sayRaw(text: string): void {

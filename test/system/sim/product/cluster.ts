@@ -5,6 +5,12 @@ import { TicketSigner } from "../../../../src/access/tickets.ts";
 import type { Clock, LogFields, Logger } from "../../../../src/base/environment.ts";
 import { ProglogError } from "../../../../src/base/errors.ts";
 import { SERVER_ID_HEADER } from "../../../../src/base/routing-headers.ts";
+import {
+  type Connection,
+  type ConnectionOptions,
+  connect as connectCommand,
+  type HttpPool,
+} from "../../../../src/cli/client/connection.ts";
 import { type ServerConnection, serverConnection } from "../../../../src/cli/server-connection.ts";
 import type { Node } from "../../../../src/cluster/node.ts";
 import { DEFAULT_NODE_SETTINGS } from "../../../../src/cluster/node-options.ts";
@@ -354,18 +360,29 @@ export class Host {
     for (const log of this.#logs) void log.close();
   }
 
-  /** The generated gRPC clients, with the fail-over of the command line. */
+  /** The generated clients of the command line, with its fail-over. */
   services(token: string): ServerConnection {
-    const places = this.urls.map((name) => ({ name, connection: this.connection(name, token) }));
+    const { urls, port } = this;
+    const connection = this.commandConnection({
+      urls,
+      clock: port.clock,
+      tokenFor: async () => token,
+    });
     const limits = { timeoutMs: TIMEOUT_MS, signal: new AbortController().signal };
-    return serverConnection(places, limits, "");
+    return serverConnection(connection, urls, limits, "");
   }
 
-  connection(url: string, token: string) {
-    const onRequest = (header: Headers) => {
-      if (namesServer(header)) this.directCounts.command += 1;
+  commandConnection(options: ConnectionOptions): Connection {
+    const open: HttpPool["open"] = (address, fields) => {
+      if (`${fields[SERVER_ID_HEADER] ?? "*"}`[0] !== "*") this.directCounts.command += 1;
+      return this.http.open(address, fields);
     };
-    return { transport: grpcTransport(this.http, url, token, onRequest), close() {} };
+    return connectCommand({ ...options, openPool: () => ({ open }) });
+  }
+
+  /** A gRPC client of one server. */
+  connection(url: string, token: string) {
+    return { transport: grpcTransport(this.http, url, token) };
   }
 
   /** A plain HTTP request, without credentials if `token` is empty. @returns undefined when no complete response arrives in time */

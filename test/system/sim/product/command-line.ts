@@ -37,9 +37,9 @@ class SimulatedContext extends CommandContext {
   constructor(host: Host, token: string, onConnect: () => void, interrupted: AbortSignal) {
     const env = { PROGLOG_SERVER: host.urls.join(","), PROGLOG_TOKEN: token };
     super(env, [-1, -1, -1], interrupted, {});
-    this.connect = (url) => {
+    this.connect = (options) => {
       onConnect();
-      return host.connection(url, token);
+      return host.commandConnection(options);
     };
   }
 

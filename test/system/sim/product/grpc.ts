@@ -6,18 +6,10 @@ import type { SimHttp } from "../../../../src/testing/sim-http.ts";
 
 const MESSAGE_BYTES_MAX = 2 ** 28;
 
-/** The gRPC transport of the command line, over simulated HTTP. */
-export function grpcTransport(
-  http: SimHttp,
-  baseUrl: string,
-  token: string,
-  onRequest: (header: Headers) => void,
-): Transport {
+/** A gRPC transport, over simulated HTTP. */
+export function grpcTransport(http: SimHttp, baseUrl: string, token: string): Transport {
   return createTransport({
-    httpClient: (request) => {
-      onRequest(request.header);
-      return exchange(http, request, token);
-    },
+    httpClient: (request) => exchange(http, request, token),
     baseUrl,
     useBinaryFormat: true,
     interceptors: [],

@@ -12,25 +12,21 @@ import type { AddressInfo } from "node:net";
 import { type TestContext, test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { Code, createClient } from "@connectrpc/connect";
+import { connect } from "../../../src/cli/client/connection.ts";
 import { failureOf } from "../../../src/cli/client/failure.ts";
-import { connect } from "../../../src/cli/client/transport.ts";
 import {
   BackupService,
   ReadBlockResponseSchema,
   RestoreBlockRequestSchema,
 } from "../../../src/gen/proglog/v1/backup_service_pb.ts";
-import { envelopeOf } from "../../../src/rpc/calls/envelope.ts";
 
-// Goal: the calls for blocks, which bypass the Connect library, carry every byte, and never take a broken response for a whole one.
+// Goal: the CLI's calls carry every byte, and never take a broken response for a whole one.
 
-const HEADER = { ":status": 200, "content-type": "application/grpc" };
+const HEADER = { ":status": 200, "content-type": "application/proto" };
 const BLOCK = Uint8Array.from({ length: 300_000 }, (_, at) => at % 251);
-const RESPONSE = envelopeOf(
-  0,
-  toBinary(
-    ReadBlockResponseSchema,
-    create(ReadBlockResponseSchema, { block: BLOCK, endOffset: 7n }),
-  ),
+const RESPONSE = toBinary(
+  ReadBlockResponseSchema,
+  create(ReadBlockResponseSchema, { block: BLOCK, endOffset: 7n }),
 );
 
 type Serve = (stream: ServerHttp2Stream, body: Buffer, header: IncomingHttpHeaders) => void;
@@ -44,7 +40,7 @@ async function clientOf(t: TestContext, serve: Serve) {
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const connection = connect(url, {}, async () => "secret");
+  const connection = connect({ urls: [url], tokenFor: async () => "secret" });
   t.after(() => {
     connection.close();
     server.close();
@@ -52,9 +48,8 @@ async function clientOf(t: TestContext, serve: Serve) {
   return createClient(BackupService, connection.transport);
 }
 
-function respond(stream: ServerHttp2Stream, body: Uint8Array, code = 0): void {
-  stream.respond(HEADER, { waitForTrailers: true });
-  stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": `${code}` }));
+function respond(stream: ServerHttp2Stream, body: Uint8Array | string, header = {}): void {
+  stream.respond({ ...HEADER, ...header });
   stream.end(body);
 }
 
@@ -62,7 +57,7 @@ test("a block arrives with the other fields, the token and the deadline", async 
   const seen: Parameters<Serve>[] = [];
   const client = await clientOf(t, (...call) => {
     seen.push(call);
-    respond(call[0], envelopeOf(0, new Uint8Array()));
+    respond(call[0], new Uint8Array());
   });
   for (const block of [BLOCK, new Uint8Array()]) {
     const request = create(RestoreBlockRequestSchema, {
@@ -73,12 +68,11 @@ test("a block arrives with the other fields, the token and the deadline", async 
     });
     await client.restoreBlock(request, { timeoutMs: 600_000 });
     const [, body, header] = seen.pop() ?? assert.fail();
-    assert.deepEqual([body[0], body.readUInt32BE(1)], [0, body.length - 5]);
+    assert.deepEqual(fromBinary(RestoreBlockRequestSchema, new Uint8Array(body)), request);
     assert.deepEqual(
-      fromBinary(RestoreBlockRequestSchema, new Uint8Array(body.subarray(5))),
-      request,
+      [header.authorization, header["connect-timeout-ms"]],
+      ["Bearer secret", "600000"],
     );
-    assert.deepEqual([header.authorization, header["grpc-timeout"]], ["Bearer secret", "600000m"]);
   }
 });
 
@@ -89,22 +83,20 @@ test("a block is read from many frames", async (t) => {
 });
 
 const FAULTS: Readonly<Record<string, readonly [Serve, Code]>> = {
-  "an error without a body": [
-    (stream) => stream.respond({ ...HEADER, "grpc-status": "7" }, { endStream: true }),
+  "an error": [
+    (stream) =>
+      respond(stream, '{"code":"permission_denied"}', {
+        ":status": 403,
+        "content-type": "application/json",
+      }),
     Code.PermissionDenied,
   ],
-  "an error after the message": [(stream) => respond(stream, RESPONSE, 15), Code.DataLoss],
   "the error of a proxy": [
     (stream) => stream.respond({ ":status": 503 }, { endStream: true }),
     Code.Unavailable,
   ],
-  "half of a message": [(stream) => respond(stream, RESPONSE.subarray(0, 999)), Code.Internal],
-  "two messages": [(stream) => respond(stream, Buffer.concat([RESPONSE, RESPONSE])), Code.Internal],
-  "a message without a status": [
-    (stream) => {
-      stream.respond(HEADER);
-      stream.end(RESPONSE);
-    },
+  "a web page": [
+    (stream) => respond(stream, "", { "content-type": "text/html" }),
     Code.Unavailable,
   ],
   "a reset": [(stream) => stream.close(constants.NGHTTP2_CANCEL), Code.Unavailable],
@@ -133,7 +125,7 @@ test("a call ends with its deadline, and its signal also ends the stream", async
   const stop = new AbortController();
   const closed = Promise.withResolvers<void>();
   const client = await clientOf(t, (stream, _body, header) => {
-    if (header["grpc-timeout"] !== undefined) return;
+    if (header["connect-timeout-ms"] !== undefined) return;
     stream.on("close", closed.resolve);
     stop.abort();
   });
