@@ -61,6 +61,7 @@ export type {
   Schema,
   SchemaIssue,
   Staged,
+  TlsOptions,
   Topic,
   TopicOptions,
   Transaction,

@@ -12,6 +12,7 @@ import { Http2Routes } from "./transport/http2-routes.ts";
 import { LeaderCalls } from "./transport/leader-calls.ts";
 import { isReachable } from "./transport/node-network.ts";
 import { thisProcess } from "./transport/node-process.ts";
+import { readTls } from "./transport/node-tls.ts";
 import type { ConnectOptions, Log } from "./types.ts";
 
 export { JobCanceledError, PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
@@ -28,12 +29,15 @@ export function connect(
   options: ConnectOptions = {},
   ...[fetch, clock, random]: Platform
 ): Log {
-  const [urls, timeoutMs] = readOptions(url, options);
+  const [urls, timeoutMs] = readOptions(
+    url,
+    options?.tls ? { ...options, tls: undefined } : options,
+  );
   const { direct = true, token } = options;
   if (typeof direct !== "boolean" && typeof direct !== "function") {
     throw new TypeError(`Cannot use ${direct} as direct: expected true, false or a function`);
   }
-  const routes = new Http2Routes(options.logger);
+  const routes = new Http2Routes(options.logger, readTls(urls, options));
   const platform: Platform = [fetch ?? routes.send, clock, random];
   const tryConnecting = fetch === undefined ? isReachable : undefined;
   const calls =

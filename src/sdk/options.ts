@@ -9,7 +9,10 @@ export function readOptions(
   url: string | readonly string[],
   options: ConnectOptions,
 ): [urls: string[], timeoutMs: number] {
+  // `node.ts` has taken this option out.
+  if (options?.tls) throw new TypeError("Cannot use tls: it needs Node.js, Bun or Deno");
   checkKnown(options, {
+    tls: 1,
     token: 1,
     timeoutMs: NUMBER,
     waitForServer: BOOLEAN,

@@ -7,10 +7,11 @@
 
 import { report } from "../logging.ts";
 import type { Logger } from "../types.ts";
-import { type Answer, type Fetch, globalFetch } from "./fetch-calls.ts";
+import type { Answer, Fetch } from "./fetch-calls.ts";
 import { isFetchDefault } from "./node-fetch.ts";
 import type { Http2Connection } from "./node-http2.ts";
 import { SMALL_BODY_BYTES_MAX, systemFetch } from "./node-network.ts";
+import { type Certificates, tlsFetch } from "./node-tls.ts";
 
 /** Reads, tails and health checks keep their own connections, so that they and these calls cannot delay each other. */
 const METHODS =
@@ -37,15 +38,20 @@ interface Route {
 export class Http2Routes {
   readonly #routes = new Map<string, Route>();
   readonly #logger: Logger | undefined;
+  readonly #certificates: Certificates | undefined;
+  /** Takes the calls that do not use HTTP/2. */
+  readonly #send: Fetch;
   #isClosed = false;
 
-  constructor(logger?: Logger) {
+  constructor(logger?: Logger, certificates?: Certificates) {
     this.#logger = logger;
+    this.#certificates = certificates;
+    this.#send = certificates ? tlsFetch(certificates) : systemFetch;
   }
 
   readonly send: Fetch = (target, init) => {
     const pathAt = init.body.length > SMALL_BODY_BYTES_MAX ? -1 : target.search(METHODS);
-    if (pathAt < 0 || !isFetchDefault()) return systemFetch(target, init);
+    if (pathAt < 0 || !(this.#certificates || isFetchDefault())) return this.#send(target, init);
     const url = target.slice(0, pathAt);
     const useFetch = () => this.#fetch(url, target, init);
     const connection = this.#routes.get(url)?.connection;
@@ -59,8 +65,8 @@ export class Http2Routes {
   }
 
   async #fetch(url: string, ...[target, init]: Parameters<Fetch>): Promise<Answer> {
-    const answer = await globalFetch(target, init);
-    if (!answer.ok || answer.redirected) return answer;
+    const answer = await this.#send(target, init);
+    if (!answer.ok || (answer as Response).redirected) return answer;
     const route = this.#routeOf(url);
     if (route.isOpening || route.connection?.isReady) return answer;
     const nowMs = Date.now();
@@ -78,7 +84,7 @@ export class Http2Routes {
     try {
       const { Http2Connection } = await this.#load();
       if (this.#isClosed) return;
-      route.connection = new Http2Connection(url, PAUSE_MS);
+      route.connection = new Http2Connection(url, PAUSE_MS, this.#certificates);
       await route.connection.verify();
       route.callsMin = CALLS_MIN;
     } catch {

@@ -13,6 +13,7 @@ import type { Answer, Fetch, PostInit } from "./fetch-calls.ts";
 import { askHealth } from "./health-checks.ts";
 import { USER_AGENT } from "./node-fetch.ts";
 import { endpointOf } from "./node-network.ts";
+import type { Certificates } from "./node-tls.ts";
 
 /** Responses are read at once, so flow control should not cost a distant client round trips. */
 const WINDOW_BYTES = 8 * MIB;
@@ -30,13 +31,19 @@ export class Http2Connection {
   #heardMs = Date.now();
 
   /** @param silenceMsMax after this time without a response, the connection is retired */
-  constructor(url: string, silenceMsMax: number) {
+  constructor(url: string, silenceMsMax: number, certificates?: Certificates) {
     const { host, origin, protocol } = new URL(url);
     const scheme = protocol === "https:" ? "https" : "http";
     this.#url = url;
     this.#pathPrefix = url.slice(origin.length);
     this.#silenceMsMax = silenceMsMax;
-    this.#connection = new ClientConnection(dial(url, scheme), host, scheme, WINDOW_BYTES, CLOCK);
+    this.#connection = new ClientConnection(
+      dial(url, scheme, certificates),
+      host,
+      scheme,
+      WINDOW_BYTES,
+      CLOCK,
+    );
     // Fake timers and leak detectors in a program's tests would see a timer of our own, and may replace `nextTick`.
     this.#connection.socket.setTimeout(silenceMsMax, () => this.retire());
     this.#connection.flush();
@@ -111,14 +118,14 @@ export class Http2Connection {
   }
 }
 
-function dial(url: string, scheme: "http" | "https"): Socket {
+function dial(url: string, scheme: "http" | "https", certificates?: Certificates): Socket {
   const endpoint = endpointOf(url);
   // The server name must not be an IP address (RFC 6066, 3).
   const name = isIP(endpoint.host) === 0 && { servername: endpoint.host };
   const socket =
     scheme === "http"
       ? connect(endpoint)
-      : connectTls({ ...endpoint, ...name, ALPNProtocols: ["h2"] });
+      : connectTls({ ...endpoint, ...name, ...certificates, ALPNProtocols: ["h2"] });
   socket.setNoDelay(true);
   socket.unref();
   return socket;
