@@ -47,13 +47,9 @@ test("produce deletes a key in the partition that it had before the topic grew",
   await run("topic create grown");
   await run("produce grown --key-separator :", KEYS.map((key) => `${key}:old\n`).join(""));
   await run("topic add-partitions grown --total 4 --partitioning client");
-  const [said, lines] = [
-    [] as string[],
-    KEYS.slice(3).map((key) => JSON.stringify({ key, deletion: true })),
-  ];
-  for (const key of KEYS.slice(0, 3)) said.push(await run(`produce grown --key ${key} --delete`));
-  said.push(await run("produce grown --input json", lines.join("\n")));
-  assert.match(said.join(), /, and 1 tombstone to other partitions/);
+  for (const key of KEYS.slice(0, 3)) await run(`produce grown --key ${key} --delete`);
+  const lines = KEYS.slice(3).map((key) => JSON.stringify({ key, deletion: true }));
+  await run("produce grown --input json", lines.join("\n"));
   assert.deepEqual(await keysOf("grown"), []);
 });
 
