@@ -44,7 +44,14 @@ export async function deleteKeys(call: TopicCall<DeleteKeysOptions>): Promise<De
     const request = new ByteWriter().raw(head.bytes);
     request.u8(DELETE_KEYS_REQUEST_RESUME_TOKEN_TAG).text(resumeToken);
     // Every attempt may delete keys, so the transport must not repeat one unnoticed.
-    return calls.callOnce("LogService/DeleteKeys", request.finish(), CALL_MS, "proto", signal);
+    return calls.callOnce(
+      "LogService/DeleteKeys",
+      request.finish(),
+      CALL_MS,
+      "proto",
+      signal,
+      CALL_MS,
+    );
   };
   const mayRetry = (error: LogError) => {
     resumeToken = error.metadata["resumeToken"] ?? resumeToken;
