@@ -66,6 +66,11 @@ for (const topic of Object.keys(TOPICS)) {
     assert.equal(await list("--all-keys --format %k\\n"), "ann/d ann/a anna/a ann/b bob/a");
     assert.equal(await list("--key-prefix ann -n 3 --format %V%k\\n"), "2ann/d 2ann/a 2anna/a");
     assert.equal(await list("--key-prefix ann -n 0"), "");
+    const sorted = "--all-keys --order key --format %k\\n";
+    assert.equal(await list(sorted), "ann/a ann/b ann/d anna/a bob/a");
+    assert.equal(await list(`${sorted} --start-after ann/b -n 2`), "ann/d anna/a");
+    const each = "-k bob/a -k none -k ann/a -k anna/a -k ann/d -k ann/b --format %k\\n";
+    assert.equal(await list(each), "bob/a ann/a anna/a ann/d ann/b");
     assert.equal(
       await list("--key-prefix bob/ --format json"),
       await list("--key bob/a --format json"),
@@ -115,6 +120,7 @@ test("flags that conflict with a prefix are refused", async () => {
     ["latest one --key-prefix-base64=", /--key-prefix-base64: the prefix is empty/],
     ["latest one --all-keys --key-prefix a", /Cannot use --all-keys with --key-prefix/],
     ["latest one --all-keys --server=", /--server: "" contains no address/],
+    ["latest one --all-keys --start-after a", /Cannot use --start-after without --order key/],
     ["latest one --key a -n 1", /Cannot use --count without --key-prefix/],
   ] as const) {
     const { code, stderr } = await server.run(line.split(" "));

@@ -155,6 +155,10 @@ test("consume selects by partition, key, count and time, and refuses what needs 
   assert.equal(await read("--key k1"), "135");
   assert.equal(await read("--offset -4"), "2345");
   assert.equal(await read("--newest-first -n 3"), "543");
+  const [, back] = linesOf(await run("consume chosen --newest-first --format %c\\n"));
+  assert.equal(await read(`--newest-first --cursor ${back}`), "3210");
+  assert.equal(await read(`--newest-first --cursor ${back} --partition 1`), "1");
+  assert.equal(await read("--newest-first --offset start"), "");
   assert.equal(await read("--partition 1 --offset 1"), "4");
   const [, , third] = linesOf(await run("consume chosen --format json")).map((one) =>
     JSON.parse(one),
@@ -162,7 +166,7 @@ test("consume selects by partition, key, count and time, and refuses what needs 
   assert.deepEqual([third.partition, third.offset, third.value], [2, 0, "2"]);
   assert.equal(await read(`--offset @${third.time}`), "2345");
   assert.match((await run("consume chosen --offset 1", "", 2)).stderr, /Add --partition N/);
-  assert.match((await run("latest chosen --key k1", "", 4)).stderr, /--partition N/);
+  assert.equal((await run("latest chosen --key k0 --key k1 --format %p%v")).stdout, "1425");
   assert.equal((await run("latest chosen --key k1 --partition 2 --format %p%v")).stdout, "25");
   const ofOne = await read("--partition 1 -n 1 --format %c\\n");
   assert.match((await run(`consume chosen --cursor ${ofOne}`, "", 2)).stderr, /--partition 1/);

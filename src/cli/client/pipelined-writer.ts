@@ -36,6 +36,8 @@ const MOVED: readonly unknown[] = ["NOT_LEADER", "DRAINING"];
 
 interface WriteAddress extends WriteRoute {
   readonly topic: string;
+  /** The server also appends each tombstone to the other partitions that have its key. */
+  readonly copiesTombstones?: boolean;
 }
 
 export type OpenedProducer = ProducerEpoch & { readonly inFlightMax: number };
@@ -382,7 +384,7 @@ export class PipelinedWriter {
   }
 
   async *#messages(stream: Stream): AsyncGenerator<Empty> {
-    const { topic } = this.#address;
+    const { topic, copiesTombstones } = this.#address;
     const { unchanged } = this.#options;
     while (!stream.isOver) {
       if (this.#queue.sentCount < this.inFlight) {
@@ -405,7 +407,10 @@ export class PipelinedWriter {
           {
             no: PRODUCE_STREAM_REQUEST_BATCHES_NUMBER,
             wireType: WireType.LengthDelimited,
-            data: encodeRequest(batch, topic, this.#topicId, stamp, { unchanged }),
+            data: encodeRequest(batch, topic, this.#topicId, stamp, {
+              unchanged,
+              copiesTombstones,
+            }),
           },
         ];
         yield message;

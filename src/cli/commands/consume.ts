@@ -1,8 +1,9 @@
 import { UsageError } from "../../base/command-errors.ts";
-import { partitionName } from "../../base/partitions.ts";
+import { choice } from "../../base/setting-types.ts";
 import { printDuration } from "../../base/units.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import { type Cursor, parseCursor } from "../../client-core/cursor.ts";
+import { KeyOrder } from "../../gen/proglog/v1/log_service_pb.ts";
 import { COUNT, type CommandInput, flag } from "../command.ts";
 import { CursorFile } from "../consume/cursor-file.ts";
 import { DECODING_FLAGS, DECODING_HELP, type Decoding, readDecoding } from "../consume/decoding.ts";
@@ -18,6 +19,7 @@ import {
   readKeys,
   readPrefix,
   readSelection,
+  readTexts,
   SELECTION_FLAGS,
   START_PLACES,
 } from "../consume/selection.ts";
@@ -158,6 +160,7 @@ export const consumeCommand = serverCommand({
       ...named,
       selection,
       isFollowing,
+      countMax,
       start: cursor ?? place,
       isAnew: input.has("anew") && cursor === undefined,
       signal: AbortSignal.any([context.interrupted, closed.signal]),
@@ -286,6 +289,11 @@ function refuseWithGroup(input: CommandInput): void {
   }
 }
 
+const ORDER = choice("newest", "key");
+
+/** Keys in one call of GetLatest. */
+const KEYS_MAX = 1_000;
+
 export const latestCommand = serverCommand({
   words: ["latest"],
   summary: "Print the latest record of each given key, or of all keys with a prefix.",
@@ -296,6 +304,8 @@ export const latestCommand = serverCommand({
     "proglog latest chat --key-prefix ann/ -n 10 --format '%k %v\\n'":
       "Print the ten most recently written keys that begin with ann/, with their values.",
     "proglog latest orders --all-keys --format '%k\\n'": "List all keys, without values.",
+    "proglog latest orders --all-keys --order key --start-after order-17 -n 100":
+      "Print the next hundred keys in alphabetical order.",
   },
   arguments: [{ name: "TOPIC", help: "Topic to read." }],
   flags: [
@@ -303,14 +313,17 @@ export const latestCommand = serverCommand({
     flag("--key-base64 BASE64", "Like --key, for a binary key encoded in base64.", {
       isRepeatable: true,
     }),
-    flag("--key-prefix TEXT", "List the keys that begin with this text, most recent first."),
+    flag("--key-prefix TEXT", "List the keys that begin with this text."),
     BINARY_PREFIX_FLAG,
     flag("--all-keys", "List all keys, as --key-prefix lists those of a prefix."),
     flag("-n, --count COUNT", "With --key-prefix or --all-keys, exit after this many keys."),
     flag(
-      "--partition N",
-      "Partition to look in. --key requires it if the topic is partitioned by client.",
+      "--order newest|key",
+      "Order of a list: the most recent record first, or ascending by the bytes of the keys.",
+      { fallback: "newest", type: ORDER },
     ),
+    flag("--start-after TEXT", "With --order key, list only the keys above this one."),
+    flag("--partition N", "Look only in this partition."),
     flag("--format text|json|PATTERN", "Output format, as for `proglog consume`.", {
       fallback: "text",
     }),
@@ -318,9 +331,9 @@ export const latestCommand = serverCommand({
   ],
   details: [
     "Nothing is printed for a key that has no record. Standard error reports the offset of the snapshot and the number of such keys.",
-    "The records come from one consistent snapshot. A snapshot covers one partition, so in a partitioned topic all keys of --key must belong to the same one.",
+    "The keys of one partition come from one consistent snapshot, and different partitions are read at different moments. If the topic is partitioned by client, --key prints the newest record of all partitions.",
     "The latest record of a deleted key is its tombstone, until compaction removes it. A tombstone is printed with an empty value, and standard error reports that the key is deleted.",
-    "--key-prefix omits deleted keys. It reads a snapshot of each partition, and merges them by append time. If the topic is partitioned by client, a key is listed once for each partition that has it. With a --format pattern that has neither %v nor %V, the server sends no values.",
+    "--key-prefix omits deleted keys. It reads a snapshot of each partition. If the topic is partitioned by client, a key that several partitions have may be listed again with an older record, except with --order key. With a --format pattern that has neither %v nor %V, the server sends no values.",
   ],
   async call(server, input, context) {
     const named = readPartition(input, input.argument("TOPIC"));
@@ -338,8 +351,15 @@ export const latestCommand = serverCommand({
     if (keyPrefix !== undefined) {
       const countMax = input.read("count", COUNT) ?? Number.POSITIVE_INFINITY;
       const omitValues = !usesValues(formatText);
+      const order =
+        input.read("order", ORDER) === "key" ? KeyOrder.ASCENDING : KeyOrder.NEWEST_FIRST;
+      const [startAfter] = readTexts(input, "start-after");
+      if (startAfter !== undefined && order !== KeyOrder.ASCENDING)
+        throw new UsageError("Cannot use --start-after without --order key");
       await printKeyList(server, context, {
-        ...named,
+        topic: await addressOf(server, named.topic, named.partition),
+        order,
+        startAfter: startAfter ?? new Uint8Array(),
         keyPrefix,
         countMax,
         format,
@@ -348,29 +368,32 @@ export const latestCommand = serverCommand({
       });
       return decoding?.finish();
     }
-    if (input.has("count"))
-      throw new UsageError("Cannot use --count without --key-prefix or --all-keys");
-    let topic = await addressOf(server, named.topic, named.partition);
-    let where = "";
+    const forLists = ["count", "order", "start-after"].find((name) => input.has(name));
+    if (forLists !== undefined)
+      throw new UsageError(`Cannot use --${forLists} without --key-prefix or --all-keys`);
+    const topic = await addressOf(server, named.topic, named.partition);
     const record = new ConsumedRecord();
-    let readOffset: bigint | undefined;
+    /** The snapshot of all keys, if there is one. */
+    let asOf: { readonly readOffset: bigint } | undefined;
+    let where = "";
     let topicId = 0n;
     let missing = 0;
     const deletions: string[] = [];
     for (let at = 0; at < keys.length;) {
-      const request = { topic, topicId, keys: keys.slice(at, at + 1_000) };
-      const asOf = readOffset === undefined ? {} : { readOffset };
-      const answer = await server.log.getLatest({ ...request, ...asOf });
-      ({ readOffset, topicId } = answer);
-      if (answer.partition !== undefined) {
-        topic = partitionName(named.topic, answer.partition);
-        where = ` of partition ${answer.partition}`;
-      }
+      const request = { topic, topicId, keys: keys.slice(at, at + KEYS_MAX), ...asOf };
+      const answer = await server.log.getLatest(request);
+      const { partition, readOffset, snapshots } = answer;
+      ({ topicId } = answer);
+      // The keys of later calls may belong to other partitions.
+      const hasAll = partition === undefined || topic !== named.topic || keys.length <= KEYS_MAX;
+      if (at === 0 && snapshots.length === 0 && hasAll) asOf = { readOffset };
+      if (partition !== undefined) where = ` of partition ${partition}`;
       for (const result of answer.results) {
         if (result.record === undefined) missing += 1;
         else {
           showMessage(record, result.record);
-          format(record, context.stdout, answer, await decoding?.decode(record));
+          const place = { partition: result.record.partition ?? partition };
+          format(record, context.stdout, place, await decoding?.decode(record));
           if (record.isDeletion()) {
             deletions.push(
               `Key ${printKey(record.key)} is deleted: offset ${record.offset} is a tombstone`,
@@ -384,7 +407,8 @@ export const latestCommand = serverCommand({
     for (const deletion of deletions) context.say(deletion);
     const without =
       missing === 0 ? "" : `; no record for ${missing} of ${plural(keys.length, "key")}`;
-    context.say(`As of offset ${readOffset}${where}${without}`);
+    const source = asOf ? `As of offset ${asOf.readOffset}${where}` : "Read from several snapshots";
+    context.say(source + without);
     decoding?.finish();
   },
 });

@@ -305,17 +305,13 @@ async function produce(
 
   const add = (record: InputRecord) => {
     const recordBytes = encodedBytes(record.frame, record.end - record.start);
-    return recordBytes > recordBytesMax ? addLarge(record, recordBytes) : addChecked(record);
+    return recordBytes > recordBytesMax ? addLarge(record, recordBytes) : writer.add(record);
   };
-  const addChecked = (record: InputRecord) =>
-    record.isDeletion
-      ? target.copyTombstone(record).then(() => writer.add(record))
-      : writer.add(record);
   const addLarge = async (record: InputRecord, recordBytes: number) => {
     recordBytesMax = await target.refresh();
     const countedBytes = recordBytes - clientTimeBytesOf(record.frame.after);
     if (countedBytes > recordBytesMax) throw recordTooLarge(recordBytes, recordBytesMax);
-    await addChecked(record);
+    await writer.add(record);
   };
   const say = (notice: string) => context.say(notice);
   const reader = new RecordReader(flags, source, { recordCount, add, say });

@@ -1,24 +1,24 @@
 import { CommandError } from "../../base/command-errors.ts";
-import { newestFirst } from "../../base/newest-first.ts";
-import { allPartitions, partitionName } from "../../base/partitions.ts";
+import { parseCursor } from "../../base/cursor.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
-import { ReadConsistency } from "../../gen/proglog/v1/record_pb.ts";
+import type { KeyOrder, ListKeysResponse } from "../../gen/proglog/v1/log_service_pb.ts";
 import { failureOf } from "../client/failure.ts";
 import type { CommandContext } from "../context.ts";
 import { exitCodeOf, withFix } from "../errors.ts";
-import { CALLS_AT_ONCE, checkPartition, findTopic } from "../partitions.ts";
 import { type RecordFormat, showMessage } from "../record-formats.ts";
 import { plural, progressOf } from "../results.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import type { Decoding } from "./decoding.ts";
 
-/** The pages of all partitions together hold about this many records at most. A server also limits the bytes of each. */
-const HELD_RECORDS = 8_000;
+/** A server also limits the bytes of a page. */
+const PAGE_RECORDS = 8_000;
 
 /** What `latest --key-prefix` is to print. */
 export interface WantedKeys {
+  /** The name of a topic or a partition. */
   readonly topic: string;
-  readonly partition: number | undefined;
+  readonly order: KeyOrder;
+  readonly startAfter: Uint8Array;
   readonly keyPrefix: Uint8Array;
   readonly countMax: number;
   readonly format: RecordFormat;
@@ -26,58 +26,45 @@ export interface WantedKeys {
   readonly decoding: Decoding | undefined;
 }
 
-/** Prints the latest record of each key under a prefix, most recent first. */
+/** Prints the latest record of each key under a prefix. */
 export async function printKeyList(
   server: ServerConnection,
   context: CommandContext,
   wanted: WantedKeys,
 ): Promise<void> {
-  const { topic, keyPrefix, countMax, format, omitValues, decoding } = wanted;
+  const { countMax, format, decoding, ...request } = wanted;
   const { stdout } = context;
-  const found = await findTopic(server, { topic, consistency: ReadConsistency.COMMITTED });
-  const layout = "partitionCount" in found ? found : undefined;
-  checkPartition(topic, layout, wanted.partition);
-  if (countMax === 0) return;
-  const partitions =
-    wanted.partition === undefined
-      ? allPartitions(layout?.partitionCount ?? 1)
-      : [wanted.partition];
-  // With the ID, all partitions belong to the same topic even if it is replaced meanwhile.
-  const topicId = BigInt(layout?.topicId ?? 0);
-  const pageSize = Math.min(countMax, Math.ceil(HELD_RECORDS / partitions.length));
-  let count = 0;
-  let readOffset = 0n;
-  const readPage = async (partition: number, pageToken: string) => {
-    if (count > 0) await stdout.flush();
-    const name = layout === undefined ? topic : partitionName(topic, partition);
-    const request = { topic: name, topicId, keyPrefix, pageSize, pageToken, omitValues };
-    const page = await server.log.listKeys(request).catch((cause: unknown) => {
-      throw context.interrupted.aborted ? cause : explain(cause, name, count > 0);
-    });
-    ({ readOffset } = page);
-    return page;
-  };
   const record = new ConsumedRecord();
+  let count = 0;
+  let page: ListKeysResponse | undefined;
   const progress = progressOf("keys");
   const endProgress = context.showProgress("output", () => progress(count, undefined));
   try {
-    const merged = newestFirst({ partitions, callsAtOnce: CALLS_AT_ONCE, readPage });
-    for await (const [message, partition] of merged) {
-      showMessage(record, message);
-      format(record, stdout, layout && { partition }, await decoding?.decode(record));
-      count += 1;
-      if (count === countMax) break;
-    }
-    await stdout.flush();
+    do {
+      const pageSize = Math.min(countMax - count, PAGE_RECORDS) || 1;
+      const pageToken: string = page?.nextPageToken ?? "";
+      page = await server.log.listKeys({ ...request, pageSize, pageToken }).catch((cause) => {
+        throw context.interrupted.aborted ? cause : explain(cause, request.topic, count > 0);
+      });
+      if (countMax === 0) return;
+      for (const message of page.records) {
+        showMessage(record, message);
+        const partition = message.partition ?? page.partition;
+        format(record, stdout, { partition }, await decoding?.decode(record));
+        count += 1;
+      }
+      await stdout.flush();
+    } while (page.nextPageToken !== "" && count < countMax);
   } finally {
     endProgress();
   }
-  const where = layout === undefined ? "" : ` of partition ${partitions[0]}`;
-  const snapshot =
-    partitions.length === 1
-      ? `as of offset ${readOffset}${where}`
-      : `from ${partitions.length} partitions`;
+  const partitionCount = parseCursor(page.cursor)?.positions.length ?? 1;
+  const snapshot = partitionCount > 1 ? `from ${partitionCount} partitions` : snapshotOf(page);
   context.say(`Listed ${plural(count, "key")} ${snapshot}`);
+}
+
+function snapshotOf({ readOffset, partition }: ListKeysResponse): string {
+  return `as of offset ${readOffset}${partition === undefined ? "" : ` of partition ${partition}`}`;
 }
 
 /** @param name of the topic or the partition */

@@ -141,7 +141,7 @@ export function readKeys(input: CommandInput): readonly Uint8Array[] {
   ];
 }
 
-function readTexts(input: CommandInput, name: string): Uint8Array[] {
+export function readTexts(input: CommandInput, name: string): Uint8Array[] {
   return input.values(name).map((text) => {
     if (!text.includes("\uFFFD")) return Buffer.from(text);
     throw new UsageError(`Cannot read --${name}: the key is not valid UTF-8. Use --${name}-base64`);

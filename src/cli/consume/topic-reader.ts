@@ -18,6 +18,7 @@ import { exitCodeOf, withFix } from "../errors.ts";
 import { checkPartition, type Layout, layoutIn } from "../partitions.ts";
 import { lossReport, type ServerConnection } from "../server-connection.ts";
 import { warnIfHeldBack } from "./held-back.ts";
+import { readNewestFirst } from "./newest-first.ts";
 import { findSelectedPlace, type StartPlace } from "./selection.ts";
 
 /** With several servers: attempts in a row to reach one. */
@@ -38,6 +39,8 @@ export interface WantedRecords {
   readonly isAnew: boolean;
   readonly selection: Selection;
   readonly isFollowing: boolean;
+  /** No more records than this are visited. */
+  readonly countMax: number;
   readonly signal: AbortSignal;
 }
 
@@ -76,7 +79,12 @@ export async function openReader(
   checkPartition(topic, layout, wanted.partition);
   if ("positions" in start && !layout.isByKey && start.topicId !== layout.topicId) {
     // Only the server knows the IDs that the topic had before it grew. It always refuses this request.
-    const request = { topic, topicId: BigInt(start.topicId), key: selection.key };
+    const request = {
+      topic,
+      topicId: BigInt(start.topicId),
+      key: selection.key,
+      onePartition: true,
+    };
     const refusal = await server.log.consume(request).catch((thrown: unknown) => thrown);
     const { isRetryable, metadata } = failureOf(refusal);
     if (isRetryable) throw refusal;
@@ -201,10 +209,34 @@ function mergePartitions(
   layout: Layout,
   only: number | undefined,
 ): TopicReader {
-  const { topic, start, selection, isFollowing, signal } = wanted;
+  const { topic, selection, isFollowing, signal } = wanted;
   const { topicId, partitionCount } = layout;
   const lost = new Set<number>();
   const timeoutMs = Math.min(server.callOptions.timeoutMs || PAGE_MS_MAX, PAGE_MS_MAX);
+  const start = mergedStart(wanted, layout);
+  const consume = upToStableOffset(consumeCall(server.transport, timeoutMs), () => {
+    if (!isFollowing) context.say(HELD_BACK);
+  });
+  const incomplete = (cause: unknown, partition: number | undefined) => {
+    if (signal.aborted) return signal.reason;
+    const failure = failureOf(cause);
+    const where = partition === undefined ? topic : `partition ${partition} of ${topic}`;
+    const lines = withFix(`Cannot read ${where}: ${failure.message}`, failure.reason);
+    const message = [...lines, "The output is incomplete"].join("\n");
+    return new CommandError(message, { exitCode: exitCodeOf(failure), cause });
+  };
+  if (selection.isNewestFirst) {
+    const first = {
+      topic: only === undefined ? topic : partitionName(topic, only),
+      topicId: BigInt(topicId),
+      key: selection.key,
+      keyIsPrefix: selection.isPrefix === true,
+      ...backwardStart(wanted.start),
+    };
+    const readPage = (request: Uint8Array) =>
+      consume(request, signal).catch((cause) => Promise.reject(incomplete(cause, only)));
+    return readNewestFirst(readPage, first, wanted.countMax, only);
+  }
   const reader = new PartitionedReader({
     ...commonOptions(server),
     topic,
@@ -213,22 +245,10 @@ function mergePartitions(
     selection,
     signal,
     ...(only !== undefined && { partitions: [only] }),
-    start: mergedStart(wanted, layout),
+    start,
     follows: isFollowing,
     isByKey: layout.isByKey,
-    calls: {
-      ...connectCalls(server.transport),
-      consume: upToStableOffset(consumeCall(server.transport, timeoutMs), () => {
-        if (!isFollowing) context.say(HELD_BACK);
-      }),
-      inPartition: (cause, partition) => {
-        if (signal.aborted) return signal.reason;
-        const failure = failureOf(cause);
-        const what = `Cannot read partition ${partition} of ${topic}: ${failure.message}`;
-        const lines = [...withFix(what, failure.reason), "The output is incomplete"];
-        return new CommandError(lines.join("\n"), { exitCode: exitCodeOf(failure), cause });
-      },
-    },
+    calls: { ...connectCalls(server.transport), consume, inPartition: incomplete },
     onLost: ({ message }, partition) => {
       lost.add(partition);
       if (lost.size <= LOST_NAMED_MAX)
@@ -241,11 +261,9 @@ function mergePartitions(
         context.say(`Reading all partitions of ${topic} again`);
     },
   });
-  const isEmpty = selection.isNewestFirst && "at" in start && start.at === "start";
   return {
     recordCount: undefined,
     async *messages() {
-      if (isEmpty) return;
       const check = new AbortController();
       // The check must not delay the tail, which would miss the records that are appended meanwhile.
       if (isFollowing)
@@ -308,6 +326,14 @@ function mergedStart(
   throw new UsageError(
     `Cannot skip the last records of all partitions of topic ${topic}: add --partition N, or use --offset @TIME`,
   );
+}
+
+/** The fields of a request for a start that {@link mergedStart} has accepted. No record is older than the time 0. */
+function backwardStart(start: WantedRecords["start"]) {
+  if ("positions" in start) return { cursor: formatCursor(start) };
+  if (start.at === "last") return {};
+  const value = BigInt(start.at === "time" ? start.timeUs : 0);
+  return { start: { case: "appendTimeUnixUs", value } } as const;
 }
 
 function commonOptions({ names, callOptions }: ServerConnection) {

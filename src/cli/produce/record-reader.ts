@@ -155,7 +155,7 @@ export class RecordReader {
     const frame = encodeFrame({ ...record, key, headers: own?.headers ?? this.#flags.headers });
     const ownId = this.#deletesWritten(record, key) ? (id ?? "") : id;
     const options = ownId === undefined ? own?.options : { ...own?.options, id: ownId };
-    return this.#add(frame, key, value, 0, value.length, options, record.isDeletion);
+    return this.#add(frame, key, value, 0, value.length, options);
   }
 
   /** Whether the record is a new deletion of a key that has a record earlier in an input with `--id`. See {@link WrittenKeys}. */
@@ -175,7 +175,6 @@ export class RecordReader {
     start: number,
     end: number,
     own?: OptionFields,
-    isDeletion = this.#flags.isDeletion,
   ): Promise<void> | undefined {
     const { id, due } = this.#flags;
     const options =
@@ -186,6 +185,6 @@ export class RecordReader {
             ...(due && { due }),
             ...own,
           };
-    return this.#sink.add({ frame, key, bytes, start, end, options, isDeletion });
+    return this.#sink.add({ frame, key, bytes, start, end, options });
   }
 }

@@ -14,11 +14,9 @@ import { newProducerId, openProducer } from "../client/producers.ts";
 import { printKey } from "../consume/selection.ts";
 import type { CommandContext } from "../context.ts";
 import { checkPartition, findTopic, type Layout } from "../partitions.ts";
-import { plural } from "../results.ts";
 import { lossReport, type ServerConnection } from "../server-connection.ts";
 import { describeAppended } from "./reports.ts";
-import { copyTombstone } from "./tombstone-copies.ts";
-import { type BatchLimits, type InputRecord, TopicWriter } from "./topic-writer.ts";
+import { type BatchLimits, TopicWriter } from "./topic-writer.ts";
 
 /** How long `produce` waits to learn the settings and the leaders of partitions, which it can do without. */
 const PARTITIONS_MS = 2_000;
@@ -54,8 +52,6 @@ export interface Target {
   /** Largest encoded record that the topic takes. */
   readonly recordBytesMax: number;
   hasProducer(): boolean;
-  /** Call it before a tombstone is added. It also deletes the key in the other partitions that have it. */
-  copyTombstone(record: InputRecord): Promise<void>;
   /**
    * Asks for the topic again before a record is refused, because it may have been changed or replaced.
    * @returns the present {@link recordBytesMax}
@@ -136,6 +132,7 @@ export async function openTarget(
     const address = () => ({
       ...server.toWrite(nameOf(own)),
       topic: nameOf(own),
+      copiesTombstones: !layout.isByKey && flags.partition === undefined,
     });
     const onGrown = (next: PartitionLayout) => (grow(next) ? address() : undefined);
     const opening = isOptional
@@ -164,23 +161,13 @@ export async function openTarget(
       if (thrown instanceof CommandError) throw thrown;
       return recordBytesMax;
     });
-  let copyCount = 0;
-  const describe = () =>
-    describeAppended(topic, writer.summaries, wasReplaced) +
-    (copyCount > 0 ? `, and ${plural(copyCount, "tombstone")} to other partitions` : "");
   return {
     writer,
-    async copyTombstone(record) {
-      if (layout.isByKey || flags.partition !== undefined || record.key.length === 0) return;
-      const copied = await copyTombstone(server, topic, layout, record);
-      copyCount += copied.count;
-      grow(copied.layout);
-    },
     found: inspected?.topic,
     hasProducer: () => hasProducer,
     recordBytesMax,
     refresh,
-    describe,
+    describe: () => describeAppended(topic, writer.summaries, wasReplaced),
   };
 }
 

@@ -46,7 +46,6 @@ export interface InputRecord {
   readonly start: number;
   readonly end: number;
   readonly options: OptionFields | undefined;
-  readonly isDeletion?: boolean | undefined;
 }
 
 /** Decides which partition takes a record. */
