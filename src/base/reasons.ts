@@ -109,7 +109,7 @@ const TABLE = {
   },
   KEYS_SPAN_PARTITIONS: {
     code: "invalid_argument",
-    when: "The keys of a batch, a condition or a lookup, or the IDs of records without a key, belong to different partitions. A request is atomic only within one partition.",
+    when: "The keys or record IDs of a request that applies to one partition, such as one with `unchanged_keys`, belong to different partitions. It is also reported if an expected key is live in several partitions.",
     fix: "Send one request for each partition. To change several partitions atomically, use a transaction.",
     metadata: ["topic", "key", "otherKey", "partition", "otherPartition", "partitionCount"],
   },
@@ -315,7 +315,7 @@ const TABLE = {
   },
   OFFSET_MISMATCH: {
     code: "failed_precondition",
-    when: "A conditional append failed because `expected_next_offset` is not the topic's next offset. The libraries also report it, with `lastOffset`, if the last record of a key is not the one that a transaction expects. Nothing was appended.",
+    when: "A conditional append failed because `expected_next_offset` is not the topic's next offset. It is also reported, with `keyNumber` and `lastOffset`, if the last record of a key is not the one that the request expects. Nothing was appended.",
     fix: "Read the records that were appended in the meantime, then retry if the append is still valid.",
     metadata: ["expectedNextOffset", "nextOffset"],
   },

@@ -18,7 +18,8 @@ import {
   type ChosenPartition,
   partitionOfKeys,
 } from "../service/routing/partition-choice.ts";
-import type { Service } from "../service/service.ts";
+import { FIND_KEY_PARTITIONS } from "../service/log/key-partitions.ts";
+import { neverForward, type Service } from "../service/service.ts";
 import { GET_BOUNDS, type TopicBounds } from "../service/topics.ts";
 import { ENVELOPE_BYTES_MAX } from "../storage/frame.ts";
 import type { RecordOptions } from "../topics/records/appends.ts";
@@ -231,6 +232,13 @@ export class StreamLog {
     return await this.#service.run(append, request, context, (attempt) =>
       this.#remote.append(attempt, request),
     );
+  }
+
+  /** The partitions that have a record or a state of a stream, in a topic that is partitioned by client. */
+  async findPartitions(place: StreamPlace, context: RequestContext): Promise<number[]> {
+    const name = encodeText(place.key);
+    const request = { topic: place.topic, keys: [name, stateKeyOf(name)] };
+    return await this.#service.run(onStream(FIND_KEY_PARTITIONS, place), request, context, neverForward);
   }
 
   /** The offset of the stream's record with this ID, if the topic remembers it. It appends nothing. */

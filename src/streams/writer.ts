@@ -1,3 +1,5 @@
+import { partitionName } from "../base/partitions.ts";
+import { afterSomeParts } from "../service/log/sub-batch.ts";
 import { encodeText } from "../base/bytes.ts";
 import type { Clock } from "../base/environment.ts";
 import { ProglogError } from "../base/errors.ts";
@@ -426,6 +428,30 @@ export class StreamWriter {
 
   /** @throws STREAM_NOT_FOUND, but only after it has deleted what an expired stream has left */
   async delete(place: StreamPlace, call: RequestContext): Promise<void> {
+    const exists = await this.#deleteIn(place, call).catch((thrown: unknown) => {
+      if (!hasReason(thrown, "PARTITION_REQUIRED")) throw thrown;
+      return this.#deleteEverywhere(place, call);
+    });
+    if (!exists) throw notFound(place);
+  }
+
+  /** In a topic that is partitioned by client, any partition may have a stream of this name. */
+  async #deleteEverywhere(place: StreamPlace, call: RequestContext): Promise<boolean> {
+    let exists = false;
+    for (const partition of await this.#log.findPartitions(place, call)) {
+      try {
+        const topic = partitionName(place.topic, partition);
+        exists = (await this.#deleteIn({ ...place, topic }, call)) || exists;
+      } catch (thrown) {
+        if (!exists || !(thrown instanceof ProglogError)) throw thrown;
+        throw afterSomeParts(thrown, "The stream has been deleted in some partitions");
+      }
+    }
+    return exists;
+  }
+
+  /** @returns whether the stream existed */
+  async #deleteIn(place: StreamPlace, call: RequestContext): Promise<boolean> {
     let exists = false;
     await this.#inTurn(place, call, (known) => {
       const standing = this.#standing(known);
@@ -435,7 +461,7 @@ export class StreamWriter {
       const deletesStates = known.state !== undefined || known.remnant === "state";
       return { data: [], state, deletes: true, deletesStates };
     });
-    if (!exists) throw notFound(place);
+    return exists;
   }
 
   /** Writes the state of a stream again, so that its time-to-live begins anew. */

@@ -8,7 +8,7 @@ import { ByteWriter, concat, encodeText } from "../../src/base/bytes.ts";
 import { AccessService, Action } from "../../src/gen/proglog/v1/access_service_pb.ts";
 import { GroupService } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { LogService, type ProduceRequestSchema } from "../../src/gen/proglog/v1/log_service_pb.ts";
-import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
+import { Partitioning, TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { TransactionService } from "../../src/gen/proglog/v1/transaction_service_pb.ts";
 import { hashOfKey } from "../../src/topics/records/key-hash.ts";
 import { collect, failsWith, infoOf } from "../support/in-process/api.ts";
@@ -121,6 +121,7 @@ onBothServers(
         records: [...records, record(key)],
       })),
       unchanged("bob/1"),
+      { records, expectedKeys: [{ key: encodeText("bob/1") }] },
     ];
     for (const batch of [...neverNarrow, ...foreign])
       assert.equal(await outcomeOf(ann.produce({ topic, ...batch })), "ACCESS_DENIED");
@@ -362,6 +363,39 @@ onBothServers("open calls end when their part of a grant is revoked", async ({ t
   assert.equal((await kept.next()).value?.records.length, 1);
 });
 
+test("a caller with grants on keys appends, expects and deletes them in all partitions", async () => {
+  const topic = newName();
+  const settings = { partitions: 4, partitioning: Partitioning.CLIENT };
+  await cluster.admin(TopicService).createTopic({ topic, settings });
+  await cluster.settle();
+  const admin = cluster.admin(LogService);
+  const secret = await cluster.issuer.jwt("dan", [
+    { may: ["append", "delete"], topic, key: "dan/*" },
+  ]);
+  for (const server of [0, 1]) {
+    const log = cluster.client(LogService, secret, server);
+    const keys = [0, 1, 2, 3, 4].map((at) => `dan/${server}${at}`);
+    const records = keys.map(record);
+    await failsWith(
+      log.produce({ topic, records: [...records, record("bob/1")] }),
+      "ACCESS_DENIED",
+    );
+    const foreign = [{ key: encodeText("bob/1") }];
+    await failsWith(log.produce({ topic, records, expectedKeys: foreign }), "ACCESS_DENIED");
+    await log.produce({ topic, records, expectedKeys: records.map(({ key }) => ({ key })) });
+    assert.equal((await log.produce({ topic, records })).records.length, keys.length);
+
+    const kept = record(`dan/${server}`);
+    const names = [0, 1, 2, 3].map((partition) => `${topic}~${partition}`);
+    for (const name of names) await admin.produce({ topic: name, records: [kept] });
+    await log.produce({ topic, records: [{ key: kept.key, deletion: true }] });
+    for (const name of names) {
+      const { results } = await admin.getLatest({ topic: name, keys: [kept.key] });
+      assert.equal(results[0]?.record?.record?.deletion, true);
+    }
+  }
+});
+
 onBothServers("each part of a transaction needs its own grant", async ({ topic, server }) => {
   const [output, watched] = [newName(), newName()];
   const [topics, groups, log] = [
@@ -396,6 +430,14 @@ onBothServers("each part of a transaction needs its own grant", async ({ topic, 
   for (const [at, grant] of tooLittle.entries())
     await failsWith(commit("eve", enough.with(at, grant)), "ACCESS_DENIED");
   await commit("ann", enough);
+  const expect = async (grant: Grant) => {
+    const secret = await cluster.issuer.jwt("ann", [grant]);
+    const expectations = [{ topic: watched, keys: [{ key: encodeText("k") }] }];
+    await cluster.client(TransactionService, secret, server).commit({ id: "two", expectations });
+  };
+  await failsWith(expect({ may: ["read"], topic: watched, key: "k" }), "ACCESS_DENIED");
+  await failsWith(expect({ may: ["read"], topic: output }), "ACCESS_DENIED");
+  await expect({ may: ["read"], topic: watched });
   const { records } = await log.consume({ topic: output });
   assert.deepEqual(
     records.map((one) => `${Buffer.from(one.record?.headers[0]?.value ?? [])}`),

@@ -2,7 +2,7 @@ import type { Abortable } from "../../base/abortable.ts";
 import type { Clock } from "../../base/environment.ts";
 import { hasReason } from "../../base/errors.ts";
 import { Semaphore } from "../../base/semaphore.ts";
-import { findLastRecords, findVersions } from "../../topics/keys/versions.ts";
+import { findLastRecords, findVersions } from "../../topics/key-versions.ts";
 import { NEVER_UNCHANGED } from "../../topics/records/appends.ts";
 import type { ReadReserver } from "../../topics/records/read-waiter.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";

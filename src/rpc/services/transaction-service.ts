@@ -115,8 +115,7 @@ function memoryOf({ appends, conditions, expectations = [], settlement }: Commit
   for (const { options = [] } of appends) bytes += options.length * ANNOTATED_RECORD_BYTES;
   for (const { keys } of conditions)
     for (const key of keys) bytes += RECORD_COPIES * key.length + 2 * OBJECT_BYTES;
-  for (const { keys } of expectations)
-    for (const { key } of keys) bytes += RECORD_COPIES * key.length + 4 * OBJECT_BYTES;
+  for (const { keys } of expectations) bytes += (2 * keys.length + 1) * OBJECT_BYTES;
   for (const { earlierOffsets, offsets } of settlement?.deliveries ?? [])
     bytes += OBJECT_BYTES + (earlierOffsets.length + offsets.length) * NUMBER_BYTES;
   return bytes;

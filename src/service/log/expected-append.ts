@@ -1,5 +1,5 @@
 import { hasReason, type ProglogError } from "../../base/errors.ts";
-import { findVersions } from "../../topics/keys/versions.ts";
+import { findVersions } from "../../topics/key-versions.ts";
 import { NEVER_UNCHANGED, type UnchangedKeys } from "../../topics/records/appends.ts";
 import type { Acknowledgement, Appending, Partition, ProduceBatch } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
@@ -10,6 +10,7 @@ import {
   mismatchOf,
   tooManyConflicts,
 } from "./expected-keys.ts";
+import { PartContext } from "../routing/part-context.ts";
 import { findChange } from "./narrow-append.ts";
 
 export interface ExpectingBatch extends ProduceBatch {
@@ -55,8 +56,10 @@ export async function judge(
   context: RequestContext,
 ): Promise<Verdict> {
   const keys = expected.map(({ key }) => key);
-  const reader = { caller: context, reserver: context, clock: context.server.clock };
-  const { since, versions } = await findVersions(topic, keys, reader);
+  // A stream's own share of the memory may be holding its acknowledgements.
+  const part = new PartContext(context);
+  const reader = { caller: part, reserver: part, clock: context.server.clock };
+  const { since, versions } = await findVersions(topic, keys, reader).finally(() => part.end());
   let refusal = unchanged && (await findChange(topic, unchanged, since, context));
   for (const [at, one] of expected.entries())
     refusal ??= mismatchOf(topic.info.name, one, at, versions[at]);

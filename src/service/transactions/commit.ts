@@ -16,7 +16,7 @@ import { type Operation, TO_LEADER, type TopicRequest } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import { ownDeliveryId, partitionOfDelivery } from "../work/delivery-ids.ts";
 import { CommitPlan, type PlannedRequest } from "./commit-plan.ts";
-import { untilChecked } from "./expectations.ts";
+import { expectationBytes, untilChecked } from "./expectations.ts";
 
 /** `topic` and `topicId` select the coordinator: see {@link coordinatorOf}. */
 export interface CommitRequest extends TopicRequest, PlannedRequest {
@@ -92,6 +92,8 @@ export const COMMIT: Operation<CommitRequest, CommitResult> = {
     checkRecords(request, context.server.limits);
     checkConditions(request);
     checkExpectations(request);
+    const refusal = context.retain(expectationBytes(node.view, request.expectations ?? []));
+    if (refusal !== undefined) throw refusal;
     const plan = new CommitPlan(node.view, request, context.server.limits);
     if (request.appends.length === 0 && request.settlement === undefined) {
       await untilChecked(request, context, () => validateReads(plan, context));
@@ -182,12 +184,6 @@ function checkConditions({ conditions }: CommitRequest): void {
 function checkExpectations({ expectations = [] }: CommitRequest): void {
   const empty = expectations.findIndex(({ keys }) => keys.length === 0);
   if (empty >= 0) throw fieldError(`expectations[${empty}].keys`, "a key is required");
-  const count = expectations.reduce((sum, { keys }) => sum + keys.length, 0);
-  if (count > UNCHANGED_KEYS_MAX)
-    throw fieldError(
-      "expectations",
-      `expected at most ${UNCHANGED_KEYS_MAX} keys in total, got ${count}`,
-    );
 }
 
 /** Returns the settlement in the form that a partition stores. @throws FIELD_INVALID */

@@ -12,7 +12,8 @@ import type { ClusterView } from "../../cluster/cluster-view.ts";
 import type { KeyVersion, UnchangedKeys } from "../../topics/records/appends.ts";
 import { shownKey } from "../../topics/records/partitioning.ts";
 import type { RequestContext } from "../context.ts";
-import { TRANSACTION_PARTITIONS_MAX } from "../limits.ts";
+import { KIB } from "../../base/units.ts";
+import { OBJECT_BYTES, TRANSACTION_PARTITIONS_MAX, UNCHANGED_KEYS_MAX } from "../limits.ts";
 import {
   ATTEMPTS_MAX,
   type ExpectedKey,
@@ -25,6 +26,9 @@ import { fieldError } from "../request-errors.ts";
 
 /** The look-ups of one transaction that are in flight. */
 export const LOOK_UPS_AT_ONCE = 16;
+
+/** The memory of the calls to one partition, and how often a key is copied on its way there. */
+const [LOOK_UP_BYTES, KEY_COPIES] = [KIB, 3];
 
 /** The longest pause after a conflict grows by this time with each attempt. */
 const PAUSE_STEP_MS = 8;
@@ -60,6 +64,7 @@ export class Expectations {
   /** By partition ID. */
   readonly #searches = new Map<number, NamedPartition & { readonly sought: Sought[] }>();
   readonly #homes = new Map<string, string>();
+  #conditionCount = 0;
   /** The expectations hold as long as these do. */
   readonly conditions: (TopicRequest & UnchangedKeys)[] = [];
   mismatch: ProglogError | undefined;
@@ -88,10 +93,13 @@ export class Expectations {
   #add(place: NamedPartition, sought: Sought): void {
     const search = this.#searches.get(place.partitionId) ?? { ...place, sought: [] };
     search.sought.push(sought);
-    if (this.#searches.set(place.partitionId, search).size <= TRANSACTION_PARTITIONS_MAX) return;
+    this.#searches.set(place.partitionId, search);
+    this.#conditionCount += 1;
+    const isWithin = this.#searches.size <= TRANSACTION_PARTITIONS_MAX;
+    if (isWithin && this.#conditionCount <= UNCHANGED_KEYS_MAX) return;
     throw fieldError(
       "expectations",
-      `the expected keys may be in at most ${TRANSACTION_PARTITIONS_MAX} partitions, and in a topic that is partitioned by client, all partitions count; name the key's partition`,
+      `at most ${UNCHANGED_KEYS_MAX} keys can be expected, in at most ${TRANSACTION_PARTITIONS_MAX} partitions. In a topic that is partitioned by client, a key counts in every partition unless you name one`,
     );
   }
 
@@ -118,6 +126,21 @@ export class Expectations {
   homeOf(topic: string, key: Uint8Array): string | undefined {
     return this.#homes.get(idOf(topic, key));
   }
+}
+
+/** The memory of the look-ups and the conditions of expected keys. */
+export function expectationBytes(view: ClusterView, expectations: readonly Expectation[]): number {
+  let [bytes, count] = [0, 0];
+  for (const { keys, topic } of expectations) {
+    const { isByKey = true, partitionCount = 1 } = view.partitioned(topic) ?? {};
+    const copyCount = isByKey ? 1 : partitionCount;
+    count += copyCount * keys.length;
+    // Such a request is refused before it uses any.
+    if (count > UNCHANGED_KEYS_MAX) return 0;
+    bytes += Math.min(partitionCount, copyCount * keys.length) * LOOK_UP_BYTES;
+    for (const { key } of keys) bytes += copyCount * (KEY_COPIES * key.length + 4 * OBJECT_BYTES);
+  }
+  return bytes;
 }
 
 interface Checked {

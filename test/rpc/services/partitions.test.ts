@@ -234,6 +234,29 @@ test("a topic that is partitioned by client takes any key in a named partition o
     );
 });
 
+test("a DELETE on a topic that is partitioned by client ends the stream in all partitions", async () => {
+  const topic = "streams-by-client";
+  await createTopic(topic, { partitioning: "PARTITIONING_CLIENT" });
+  const send = async (method: string, name: string, body?: string) => {
+    const request = { method, headers: { "content-type": "text/plain" }, ...(body && { body }) };
+    return (await fetch(`http://${addresses[0]}/streams/${name}/chat`, request)).status;
+  };
+  // The stream of partition 1 has only a state.
+  assert.deepEqual(
+    [await send("PUT", `${topic}~1`), await send("POST", `${topic}~4`, "a")],
+    [201, 204],
+  );
+  assert.equal(await send("DELETE", topic), 204);
+  assert.equal(await send("HEAD", `${topic}~1`), 404);
+  const { results } = await call("LogService/GetLatest", {
+    topic: `${topic}~4`,
+    keys: [btoa("chat")],
+  });
+  assert.equal(results[0].record.record.deletion, true);
+  assert.equal(await send("DELETE", topic), 404);
+  assert.equal((await sizesOf(topic)).filter((size) => size > 0).length, 2);
+});
+
 test("a stream of appends stays in the partition of its first batch", async () => {
   const topic = "streamed";
   await createTopic(topic);

@@ -1,5 +1,6 @@
 import type { Topic } from "proglog";
 import { parsePartitionName } from "../../../../../src/base/partitions.ts";
+import type { ServerConnection } from "../../../../../src/cli/server-connection.ts";
 import type { ActorContext, Feature } from "../actor-context.ts";
 import { latestByKey } from "../compare.ts";
 import { describe, type Entry, fromClient, type TopicHistory } from "../history.ts";
@@ -13,6 +14,8 @@ export const CONDITIONS: Feature = {
     "transact retried after a conflict",
     "transact committed in a partition",
     "transact refused across partitions",
+    "expected keys held",
+    "expected keys refused",
     "ifNextOffset held",
     "ifNextOffset refused",
   ],
@@ -22,8 +25,10 @@ export const CONDITIONS: Feature = {
       async run() {
         const log = host.connect(world.applicationToken);
         const topics = RECORD_TOPICS.map((name) => log.topic(name));
-        await world.repeat(100, 1_200, () =>
-          world.pick([transact, appendAt])(world, world.pick(topics)),
+        const rpc = host.services(world.applicationToken);
+        const expect = (_: ActorContext, topic: Topic) => appendExpecting(world, rpc, topic.name);
+        await world.repeat(100, 800, () =>
+          world.pick([transact, appendAt, expect])(world, world.pick(topics)),
         );
       },
     };
@@ -79,6 +84,46 @@ function findChange(
   if (latest === undefined || latest.content === read?.content) return undefined;
   if (read === undefined && latest.isDeletion && topic.isCompacted) return undefined;
   return `although its decision was made from ${read ? describe(read) : "no record"} and the latest is ${describe(latest)}`;
+}
+
+/** Two writers expect the same versions of keys, which may be in different partitions. */
+async function appendExpecting(world: ActorContext, { log }: ServerConnection, name: string) {
+  const { address: topic, keys: candidates } = pickTarget(world, name);
+  const names = [...new Set([world.pick(candidates), world.pick(candidates)])];
+  const keys = names.map((key) => Buffer.from(key));
+  const { value: found } = await world.attempt(() => log.getLatest({ topic, keys }));
+  if (found?.results.length !== keys.length) return;
+  const versions = found.results.map(({ record }) => record?.offset);
+  const expectedKeys = keys.map((key, at) => ({ key, lastOffset: versions[at] }));
+  const write = async () => {
+    const batch = names.map((key, at) => {
+      const sent = world.ledger.add(name, key);
+      sent.condition = (history, offset) => {
+        const latest = latestByKey(history.between(history.now.firstOffset, offset)).get(key);
+        if (
+          latest === undefined ||
+          (versions[at] === undefined ? latest.isDeletion : latest.offset === Number(versions[at]))
+        )
+          return;
+        return `although it expected version ${versions[at]} and the latest is ${describe(latest)}`;
+      };
+      return sent;
+    });
+    const records = batch.map(({ id }, at) => ({ key: keys[at], value: Buffer.from(id) }));
+    const { value, failure } = await world.attempt(() =>
+      log.produce({ topic, records, expectedKeys }),
+    );
+    for (const [at, sent] of batch.entries()) {
+      if (value !== undefined) {
+        const { offset = value.firstOffset + BigInt(at), partition = value.partition } =
+          value.records[at] ?? {};
+        world.ledger.acknowledge(sent, Number(offset), partition);
+      } else if (!failure.mayBeDone) world.ledger.refuse(sent);
+    }
+    if (value !== undefined) world.count("expected keys held");
+    if (failure?.reason === "OFFSET_MISMATCH") world.count("expected keys refused");
+  };
+  await Promise.all([write(), write()]);
 }
 
 async function appendAt(world: ActorContext, topic: Topic): Promise<void> {

@@ -3,10 +3,10 @@ import { partitionName } from "../../base/partitions.ts";
 import type { WholeTopic } from "../routing/whole-topic.ts";
 import { CommitPlan } from "../transactions/commit-plan.ts";
 import { untilChecked } from "../transactions/expectations.ts";
-import type { AppendRequest } from "./append.ts";
-import { auditDeletions } from "./deleted-keys.ts";
-import { acknowledgementOf, describedOf, type Produced } from "./produced.ts";
-import { afterSomeParts } from "./sub-batch.ts";
+import type { AppendRequest } from "../log/append.ts";
+import { auditDeletions } from "../log/deleted-keys.ts";
+import { acknowledgementOf, describedOf, type Produced } from "../log/produced.ts";
+import { afterSomeParts } from "../log/sub-batch.ts";
 
 /** Appends a checked batch whose records or expected keys may be in several partitions, in a transaction. */
 export async function appendAtomically(

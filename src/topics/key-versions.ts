@@ -1,15 +1,15 @@
 /* The version of a key is the offset of its last record (ADR 106). */
-import type { Abortable } from "../../base/abortable.ts";
-import type { Clock } from "../../base/environment.ts";
-import { elementAt, ProglogError, withOutcome } from "../../base/errors.ts";
-import { KIB } from "../../base/units.ts";
-import { waitFor } from "../../base/wait.ts";
-import type { KeyVersion, KeyVersions } from "../records/appends.ts";
-import type { ReadReserver } from "../records/read-waiter.ts";
-import type { RecordRun } from "../records/reads.ts";
-import { isTombstone } from "../records/record.ts";
-import { findStreamRecords } from "../records/stream-records.ts";
-import type { Partition } from "../topics.ts";
+import type { Abortable } from "../base/abortable.ts";
+import type { Clock } from "../base/environment.ts";
+import { elementAt, ProglogError, withOutcome } from "../base/errors.ts";
+import { KIB } from "../base/units.ts";
+import { waitFor } from "../base/wait.ts";
+import type { KeyVersion, KeyVersions } from "./records/appends.ts";
+import type { ReadReserver } from "./records/read-waiter.ts";
+import type { RecordRun } from "./records/reads.ts";
+import { isTombstone } from "./records/record.ts";
+import { findStreamRecords } from "./records/stream-records.ts";
+import type { Partition } from "./topics.ts";
 
 /** The size of the records that one reservation reads. */
 const READ_BYTES = 64 * KIB;

@@ -12,15 +12,21 @@ import { OBJECT_BYTES } from "../limits.ts";
 import type { Operation } from "../operation.ts";
 import type { WholeTopic } from "../routing/whole-topic.ts";
 import { SPANNED_PARTITION_BYTES } from "../service.ts";
-import { APPEND, type AppendRequest, checkOnce } from "./append.ts";
-import { partitionOfBatch } from "./append-partition.ts";
+import { APPEND, type AppendRequest, checkOnce } from "../log/append.ts";
+import { partitionOfBatch } from "../log/append-partition.ts";
+import { expectationBytes } from "../transactions/expectations.ts";
+import { forEachOf } from "../../base/for-each.ts";
+import { PARTITIONS_AT_ONCE } from "../routing/all-partitions.ts";
 import { appendAtomically } from "./atomic-append.ts";
-import { isDerivedId } from "./idempotency-key.ts";
-import { acknowledgementOf, type PlacedRecord, type Produced } from "./produced.ts";
-import { afterSomeParts, mayHaveWritten, renumbered, SubBatches } from "./sub-batch.ts";
+import { isDerivedId } from "../log/idempotency-key.ts";
+import { acknowledgementOf, type PlacedRecord, type Produced } from "../log/produced.ts";
+import { afterSomeParts, mayHaveWritten, renumbered, SubBatches } from "../log/sub-batch.ts";
 
 /** How often the records are copied on their way to the leaders, and in a transaction. */
 const [PART_COPIES, TRANSACTION_COPIES] = [2, 3];
+
+/** A part that copies its tombstones calls many partitions at once itself. */
+const COPYING_PARTS_AT_ONCE = 4;
 
 /** The least `max_record_bytes`, and the most that the server adds to a record beside its ID and its writer. */
 const [RECORD_LIMIT_MIN, ADDED_BYTES_MAX] = [KIB, 256];
@@ -43,16 +49,14 @@ export const PRODUCE: Operation<AppendRequest, Produced> = {
     const ofStreams = findStreamRecords(records);
     if (ofStreams !== undefined && context.usesStreamRecords) throw refuse();
     if (ofStreams !== undefined) refuseStreamRecords(records, ofStreams);
-    const partCount = Math.min(
-      topic.partitionCount,
-      expected ? topic.partitionCount : records.count,
-    );
     const { items } = context;
+    const expectations = expected ? [{ topic: topic.name, keys: expected }] : [];
     await items.reserve(
       items.bytes +
         (expected ? TRANSACTION_COPIES : PART_COPIES) * byteCount +
-        (records.count + partCount * (topic.isByKey ? 0 : (expected?.length ?? 0))) * OBJECT_BYTES +
-        partCount * SPANNED_PARTITION_BYTES,
+        records.count * OBJECT_BYTES +
+        Math.min(topic.partitionCount, records.count) * SPANNED_PARTITION_BYTES +
+        expectationBytes(whole.node.view, expectations),
     );
     await items.takeTurn();
     return await (expected ? appendAtomically(whole, request) : appendParts(whole, request));
@@ -94,7 +98,9 @@ async function appendParts(whole: WholeTopic, request: AppendRequest): Promise<P
       throw thrown;
     }
   };
-  const done = await whole.each(parts, appendPart).catch((thrown: unknown) => {
+  const copies = !whole.topic.isByKey && request.mayHaveTombstones;
+  const atOnce = copies ? COPYING_PARTS_AT_ONCE : PARTITIONS_AT_ONCE;
+  const done = await forEachOf(parts, atOnce, appendPart).catch((thrown: unknown) => {
     if (!mayBeDone || !(thrown instanceof ProglogError)) throw thrown;
     const effect =
       "The records of some partitions may have been appended; repeat the request only if its records have IDs";
