@@ -110,6 +110,7 @@ test("JSON and binary calls see the same records", async (t) => {
     durability: "DURABILITY_SYNCED_ONE",
     duplicate: false,
     duplicateRecords: [],
+    records: [],
   });
   const found = await log.consume(TOPIC);
   assert.deepEqual(found.records[0]?.record?.key, text("k"));

@@ -132,7 +132,7 @@ test("requests that select no partition, or several, are refused and append noth
   const topicId = await createTopic(topic);
   const [one, two] = [keyIn(1), keyIn(2)];
   const unselected = [
-    call("LogService/Consume", { topic }),
+    call("LogService/Consume", { topic, offset: 1 }),
     call("LogService/OpenProducer", { topic, producerId: "p" }),
     call("TopicService/FindOffset", { topic }),
     call("TopicService/TrimTopic", { topic }),
@@ -149,9 +149,8 @@ test("requests that select no partition, or several, are refused and append noth
   const forWrite = /Split the request.*TransactionService\.Commit/;
   const forRead = /Split the keys by partition$/;
   for (const [response, advice] of [
-    [produce(topic, [one, two]), forWrite],
     [produce(topic, [one], condition), forWrite],
-    [call("LogService/GetLatest", { topic, keys: [btoa(one), btoa(two)] }), forRead],
+    [call("LogService/GetLatest", { topic, keys: [btoa(one), btoa(two)], readOffset: 0 }), forRead],
   ] as const) {
     const { reason, metadata, message } = await response;
     assert.deepEqual([reason, metadata.key, metadata.otherKey], ["KEYS_SPAN_PARTITIONS", one, two]);
@@ -218,20 +217,18 @@ test("plain HTTP appends without a key take turns too, unless they have an ID", 
   }
 });
 
-test("a topic that is partitioned by client takes any key in a named partition only", async () => {
+test("a topic that is partitioned by client takes any key in a named partition, and otherwise hashes it", async () => {
   const topic = "by-client";
   await createTopic(topic, { partitioning: "PARTITIONING_CLIENT" });
   assert.equal((await produce(`${topic}~0`, [keyIn(1), keyIn(2)])).partition, 0);
   const key = btoa(keyIn(1));
   assert.equal((await call("LogService/Consume", { topic: `${topic}~0`, key })).records.length, 1);
-  for (const refused of [
-    await produce(topic, ["k"]),
-    await call("LogService/Consume", { topic, key }),
-  ])
-    assert.deepEqual(
-      [refused.reason, refused.metadata.partitioning],
-      ["PARTITION_REQUIRED", "client"],
-    );
+  assert.equal((await produce(topic, [keyIn(3)])).partition, 3);
+  const refused = await produce(topic, ["k"], { producer: { id: "p", epoch: 1 } });
+  assert.deepEqual(
+    [refused.reason, refused.metadata.partitioning],
+    ["PARTITION_REQUIRED", "client"],
+  );
 });
 
 test("a DELETE on a topic that is partitioned by client ends the stream in all partitions", async () => {
