@@ -1,14 +1,14 @@
-import { partitionName } from "../base/partitions.ts";
-import { afterSomeParts } from "../service/log/sub-batch.ts";
 import { encodeText } from "../base/bytes.ts";
 import type { Clock } from "../base/environment.ts";
-import { ProglogError } from "../base/errors.ts";
+import { hasReason, ProglogError } from "../base/errors.ts";
+import { partitionName } from "../base/partitions.ts";
 import { MIB } from "../base/units.ts";
 import { waitFor } from "../base/wait.ts";
 import type { RequestContext, ServerContext } from "../service/context.ts";
 import { NUMBER_BYTES, OBJECT_BYTES, type RequestLimits } from "../service/limits.ts";
 import { idOfIdempotencyKey } from "../service/log/idempotency-key.ts";
 import { heldByTransaction } from "../service/log/stable-offset.ts";
+import { afterSomeParts } from "../service/log/sub-batch.ts";
 import { fieldError } from "../service/request-errors.ts";
 import { idOfRecord } from "../topics/definitions/names.ts";
 import type { RecordOptions } from "../topics/records/appends.ts";

@@ -16,7 +16,7 @@ import type { Produced } from "../../service/log/produced.ts";
 import type { ReadRequest, ReadResult } from "../../service/log/read.ts";
 import { READ_VALUE } from "../../service/log/read.ts";
 import { POLL_TOPIC } from "../../service/log/whole/long-poll.ts";
-import { PRODUCE } from "../../service/log/whole-append.ts";
+import { PRODUCE } from "../../service/produce/produce.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import { encodeRecords } from "../../topics/records/record.ts";
 import type { Call } from "../calls/call.ts";

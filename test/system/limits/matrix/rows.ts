@@ -6,12 +6,14 @@ import { PREFIX_ROWS } from "./prefix-rows.ts";
 import type { Row } from "./row.ts";
 import { RPC_ROWS } from "./rpc-rows.ts";
 import { STREAM_ROWS } from "./stream-rows.ts";
+import { WHOLE_APPEND_ROWS } from "./whole-append-rows.ts";
 import { WHOLE_KEY_ROWS } from "./whole-key-rows.ts";
 
 export const ROWS: readonly Row[] = [
   ...RPC_ROWS,
   ...PREFIX_ROWS,
   ...WHOLE_KEY_ROWS,
+  ...WHOLE_APPEND_ROWS,
   ...STREAM_ROWS,
   ...PAGE_ROWS,
   ...KAFKA_ROWS,

@@ -109,7 +109,10 @@ async function appendExpecting(world: ActorContext, { log }: ServerConnection, n
       };
       return sent;
     });
-    const records = batch.map(({ id }, at) => ({ key: keys[at], value: Buffer.from(id) }));
+    const records = batch.map(({ id }, at) => ({
+      key: Buffer.from(names[at] ?? ""),
+      value: Buffer.from(id),
+    }));
     const { value, failure } = await world.attempt(() =>
       log.produce({ topic, records, expectedKeys }),
     );
