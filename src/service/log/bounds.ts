@@ -1,5 +1,6 @@
 /* Where a read of records ends. Records are compared with an end time as they are read, because a search for it costs more. */
 import { elementAt } from "../../base/errors.ts";
+import type { PartitionStatus } from "../../topics/records/reads.ts";
 import type { RequestContext } from "../context.ts";
 import {
   CONSUME_RECORDS_DEFAULT,
@@ -25,6 +26,12 @@ export function isPast(bound: Bound, offset: number, timeUs: number, isNewestFir
 export function hasReached(bound: Bound | undefined, position: number, isNewestFirst: boolean) {
   if (bound?.offset === undefined) return false;
   return isNewestFirst ? position <= bound.offset : position >= bound.offset;
+}
+
+/** Whether a newest-first read from `offset` is known to end before its first record, which then need not be read. */
+export function isIdleSince(bound: Bound | undefined, offset: number, status: PartitionStatus) {
+  const { lastAppendTimeUs = Number.POSITIVE_INFINITY, logEndOffset } = status;
+  return offset >= logEndOffset && lastAppendTimeUs < (bound?.timeUs ?? 0);
 }
 
 /** Returns the part of a slice that precedes the end, and whether the end has been reached. @param from where the slice began */

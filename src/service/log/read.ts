@@ -9,7 +9,7 @@ import { toCount } from "../limits.ts";
 import type { Operation, TopicRequest } from "../operation.ts";
 import { FROM_REPLICA, withUse } from "../operation.ts";
 import { traceDelivery } from "../tracing.ts";
-import { cutAt, lastCountOf, recordsMaxOf, waitMsOf } from "./bounds.ts";
+import { cutAt, isIdleSince, lastCountOf, recordsMaxOf, waitMsOf } from "./bounds.ts";
 import { DeletionWatch } from "./deletion-watch.ts";
 import { LiveList } from "./live-list.ts";
 import { longPoll } from "./long-poll.ts";
@@ -17,7 +17,7 @@ import { readNewestFirst } from "./newest-first.ts";
 import { type PlacedRead, placeIn } from "./places.ts";
 import type { Selection } from "./selection.ts";
 import { BY_SELECTION, resolveStart, selectorOf, sourceOf } from "./selection.ts";
-import type { RecordSlice } from "./slices.ts";
+import { emptySlice, type RecordSlice } from "./slices.ts";
 import { requireCommitted } from "./stable-offset.ts";
 
 export interface ReadRequest extends Selection {
@@ -94,7 +94,9 @@ async function readPage(
   const { isNewestFirst, start } = request;
   let slice: RecordSlice;
   let isCut: boolean;
-  if (isNewestFirst) {
+  if (isNewestFirst && isIdleSince(bound, offset, topic.status())) {
+    [slice, isCut] = [emptySlice(offset, topic.status().nextOffset), true];
+  } else if (isNewestFirst) {
     const records = topic.select(selectorOf(request, context));
     slice = await context.reserving(() =>
       readNewestFirst(records, offset, { ...limits, waiter: context }),

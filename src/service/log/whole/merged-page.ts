@@ -3,6 +3,7 @@
  * reverse order. Each partition keeps its own order, even if its leader's clock was set back.
  */
 import { elementAt } from "../../../base/errors.ts";
+import { KIB } from "../../../base/units.ts";
 import { packed, singleRun } from "../../../topics/records/runs.ts";
 import { type Bound, hasReached, isPast, stopOf } from "../bounds.ts";
 import {
@@ -39,6 +40,8 @@ interface Candidate extends Rank {
 /** The candidates may exceed the limits of the page by this factor before they are sorted. */
 export const CANDIDATES_FACTOR = 1.5;
 
+const LARGE_RECORD_BYTES = 16 * KIB;
+
 export class MergedPage {
   readonly #limits: SliceLimits;
   readonly #isNewestFirst: boolean;
@@ -68,8 +71,21 @@ export class MergedPage {
       .sort((one, other) => compare(one.next, other.next));
   }
 
-  /** Adds the slice that begins at the position of a feed. It copies what it keeps, so that the slice's memory is free. */
-  add(feed: Feed, slice: RecordSlice): void {
+  /**
+   * The time at which a read from the end of a partition can stop. An idle partition is then not read at all, but its next record
+   * stays unknown. The page's own end is therefore used only if its records are large.
+   */
+  endTimeOf({ bound }: Feed): number {
+    const isLarge = this.#byteLength > this.#candidates.length * LARGE_RECORD_BYTES;
+    const cutoffUs = isLarge && this.#cutoff !== undefined ? -this.#cutoff.time : 0;
+    return Math.max(bound?.timeUs ?? 0, cutoffUs);
+  }
+
+  /**
+   * Adds the slice that begins at the position of a feed. It copies what it keeps, so that the slice's memory is free.
+   * @param endUs the {@link endTimeOf} with which a newest-first slice was read
+   */
+  add(feed: Feed, slice: RecordSlice, endUs: number | undefined): void {
     const { bound } = feed;
     const isNewestFirst = this.#isNewestFirst;
     const from = feed.position;
@@ -79,6 +95,10 @@ export class MergedPage {
       feed.position = isReached ? stopOf(bound, from, from, isNewestFirst) : resumeOffset;
       feed.isAtEnd =
         isReached || (isNewestFirst ? resumeOffset === 0 : resumeOffset >= highWatermark);
+      if (endUs !== undefined && slice.isAtEnd === true) {
+        feed.next = this.rankOf(feed.partition, endUs - 1);
+        feed.isAtEnd ||= endUs === bound?.timeUs;
+      }
     }
     const { bytesMax, recordsMax } = this.#limits;
     const fullness = Math.max(this.#byteLength / bytesMax, this.#candidates.length / recordsMax);

@@ -1,5 +1,5 @@
 import { type PartitionPosition, parseCursor } from "../../../base/cursor.ts";
-import { ProglogError } from "../../../base/errors.ts";
+import { assert } from "../../../base/errors.ts";
 import { forEachOf } from "../../../base/for-each.ts";
 import { KIB } from "../../../base/units.ts";
 import { STREAM_RECORDS_MAX, STREAM_RESERVE_BYTES, toCount } from "../../limits.ts";
@@ -102,7 +102,8 @@ class PageReader {
   async read(): Promise<WholePage> {
     const [feeds, page] = [this.#feeds, this.#page];
     const { clock } = this.#whole.context.server;
-    await this.#load(feeds.filter(({ next }) => next.time === Number.NEGATIVE_INFINITY));
+    const unknown = feeds.filter(({ next }) => next.time === Number.NEGATIVE_INFINITY);
+    await this.#load(unknown.sort((one, other) => scattered(one) - scattered(other)));
     const dueMs = clock.monotonicMs() + FILL_MS_MAX;
     let needed = page.needed(feeds);
     for (let width = 1; needed.length > 0 && clock.monotonicMs() < dueMs;) {
@@ -151,7 +152,9 @@ class PageReader {
 
   async #load(feeds: readonly PartFeed[]): Promise<void> {
     await forEachOf(feeds, READS_AT_ONCE, async (feed) => {
-      const { cleanOffset, slice } = await this.#readPart(feed);
+      const isFromEnd = this.#request.isNewestFirst && isAtTop(feed);
+      const endUs = isFromEnd ? this.#page.endTimeOf(feed) : undefined;
+      const { cleanOffset, slice } = await this.#readPart(feed, endUs);
       // Meanwhile, the page has dropped earlier records of this partition.
       if (feed.headUs !== undefined) return;
       if (feed.start !== undefined) {
@@ -163,11 +166,11 @@ class PageReader {
       feed.highWatermark = slice.highWatermark;
       feed.recordCount += slice.recordCount;
       feed.byteLength += slice.byteLength;
-      this.#page.add(feed, slice);
+      this.#page.add(feed, slice, endUs);
     });
   }
 
-  #readPart(feed: PartFeed): Promise<ReadResult> {
+  #readPart(feed: PartFeed, endUs: number | undefined): Promise<ReadResult> {
     const whole = this.#whole;
     if (whole.context.reason !== undefined) throw whole.context.reason;
     const { cleanOffset, partition, position: offset } = feed;
@@ -175,10 +178,11 @@ class PageReader {
     // One record more than its share shows when the partition's next turn is.
     const sizeOf = (max: number, read: number) =>
       Math.min(max + 1, Math.max(Math.ceil(max / this.#feeds.length) + 1, 2 * read));
+    // With an end, a server that would return no start cursor refuses the request.
     const part: ReadRequest = {
       ...this.#request,
       ...(feed.start ?? { start: { at: "offset", offset }, cleanOffset, cursor: undefined }),
-      end: undefined,
+      end: this.#request.isNewestFirst ? { at: "time", timeUs: endUs ?? 0 } : undefined,
       recordsMax: sizeOf(recordsMax, feed.recordCount),
       bytesMax: sizeOf(bytesMax, feed.byteLength),
       waitMs: 0,
@@ -192,8 +196,16 @@ class PageReader {
     if (!this.#request.isNewestFirst)
       return { offset: runs[0]?.run.offsets[0] ?? resumeOffset, cleanOffset: 0 };
     const position = parseCursor(startCursor)?.positions[0];
-    if (position !== undefined) return position;
-    const message = `Cannot read topic "${this.#whole.topic.name}" newest first: the server of a partition is too old`;
-    throw new ProglogError("SERVER_TOO_OLD", message);
+    assert(position !== undefined, "A newest-first response has no start cursor");
+    return position;
   }
+}
+
+function isAtTop({ start }: PartFeed): boolean {
+  return start !== undefined && start.start?.at !== "time";
+}
+
+/** Orders partitions unlike a producer that takes them in turn, so that those which are read first tell where the page ends. */
+function scattered({ partition }: Feed): number {
+  return (partition * Math.SQRT2) % 1;
 }

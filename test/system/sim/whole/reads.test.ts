@@ -226,8 +226,8 @@ test("paging through many partitions reads a small multiple of what it returns",
       const names = Array.from({ length: partitionCount }, (_, at) => `events~${at}`);
       const [machine] = world.cluster.machines;
       const topics = machine && world.cluster.nodeOf(machine)?.topics;
-      const readCount = () =>
-        names.reduce((sum, name) => sum + (topics?.topic(name).usage.readRecords ?? 0), 0);
+      const readCount = (unit: "readRecords" | "readBytes" = "readRecords") =>
+        names.reduce((sum, name) => sum + (topics?.topic(name).usage[unit] ?? 0), 0);
       let total = 0;
       for (const count of [1, 1, 1, 20]) {
         const records = Array.from({ length: count }, () => ({ value: bytes("v".repeat(1_000)) }));
@@ -240,6 +240,21 @@ test("paging through many partitions reads a small multiple of what it returns",
         const factor = (readCount() - before) / total;
         assert.ok(factor >= 1 && factor < 3, `it has read each record ${factor} times`);
       }
+      for (const topic of names) {
+        const value = bytes(topic.padEnd(20_000));
+        await world.rpc.log.produce({ topic, records: [{ value }] });
+        await world.sleep(1);
+      }
+      const before = readCount("readBytes");
+      const newest = await page(world, { ...BACK, maxRecords: 2 });
+      assert.deepEqual(newest.values, names.slice(-2).reverse());
+      const largeCount = (readCount("readBytes") - before) / 20_000;
+      assert.ok(largeCount < partitionCount / 2, `it has read ${largeCount} large records`);
+      const end = untilTime(newest.records[1]?.appendTimeUnixUs ?? 0n);
+      assert.deepEqual((await readAll(world, { ...BACK, end })).values, newest.values);
+      const { values } = await readAll(world, { ...BACK, maxBytes: 50_000 });
+      assert.deepEqual(values.slice(0, partitionCount), names.toReversed());
+      assert.equal(values.length, total + partitionCount);
     },
     1,
   ));
