@@ -167,13 +167,15 @@ for (const server of SERVERS) {
     await failsWith(ann.getLatest({ topic, keys }), "ACCESS_DENIED");
   });
 
-  test(`a list of one key needs a grant on it ${at}`, async () => {
+  test(`a list of one key, or of deletable keys, needs a grant on them ${at}`, async () => {
     const topic = await newTopic({}, ["ann", "anna", "bob"]);
     const ann = await clientOf(reading("ann"));
-    const { records } = await ann.listKeys({ topic, key: encodeText("ann") });
-    assert.deepEqual(keysOf(records), ["ann"]);
-    for (const fields of [{ key: encodeText("bob") }, { keyPrefix: encodeText("ann") }])
-      await failsWith(ann.listKeys({ topic, ...fields }), "ACCESS_DENIED");
+    for (const deletable of [false, true]) {
+      const { records } = await ann.listKeys({ topic, key: encodeText("ann"), deletable });
+      assert.deepEqual(keysOf(records), ["ann"]);
+      for (const fields of [{ key: encodeText("bob") }, { keyPrefix: encodeText("ann") }])
+        await failsWith(ann.listKeys({ topic, deletable, ...fields }), "ACCESS_DENIED");
+    }
     await failsWith(ann.listKeys({ topic }), "ACCESS_DENIED");
   });
 

@@ -12,12 +12,13 @@ const topic = "default";
 const records = ["ann/1", "ben/1"].map((key) => ({ key: text(key), value: text("private") }));
 
 for (const way of WAYS) {
-  test(`a read or a deletion needs its prefix (${way.name})`, async (t) => {
+  test(`a read, a deletion or a list of deletable keys needs its prefix (${way.name})`, async (t) => {
     const { log } = clientsOf((await startNodeApi(t)).port, way);
     await log.produce({ topic, records });
     const read = { topic, keyIsPrefix: true };
     await failsWith(log.consume(read), "FIELD_INVALID");
     await failsWith(collect(log.consumeStream({ ...read, endOffset: 2n })), "FIELD_INVALID");
+    await failsWith(log.listKeys({ topic, deletable: true }), "FIELD_INVALID");
     await failsWith(log.deleteKeys({ topic }), "FIELD_INVALID");
     assert.equal((await log.consume({ topic })).records.length, 2);
     assert.equal((await log.listKeys({ topic })).records.length, 2);

@@ -108,6 +108,10 @@ function firstPage(topicOf: TopicOf) {
   });
 }
 
+function deletable(topicOf: TopicOf) {
+  return async (scene: Scene) => ({ ...(await firstPage(topicOf)(scene)), deletable: true });
+}
+
 function counted(topicOf: TopicOf) {
   return async (scene: Scene) => ({
     topic: await topicOf(scene),
@@ -172,6 +176,7 @@ export const PREFIX_ROWS: readonly Row[] = [
   rpc(listKeys, ascending(largeValues), { variant: "by key", count: 14 }),
   rpc(listKeys, ascending(deletedKeys), { variant: "by key, of deleted keys", count: 14 }),
   rpc(listKeys, firstPage(deletedKeys), { variant: "of deleted keys", count: 14 }),
+  rpc(listKeys, deletable(largeValues), { variant: "of deletable keys", count: 14 }),
   rpc(deleteKeys, counted(withBacklog(largeValues)), { variant: "that counts", count: 14 }),
   rpc(deleteKeys, counted(withBacklog(tinyRecords)), { variant: "of tiny records", count: 7 }),
   rpc(deleteKeys, async (scene) => ({ ...(await counted(doomed)(scene)), validateOnly: false }), {
