@@ -31,6 +31,7 @@ const EXCEPTIONS: readonly (readonly [RegExp, Rule])[] = [
   [/\/(?:Reset|Delete)KafkaOffsets$/, "consume"],
   [/\/(?:Cancel|Reschedule)Job$/, "consume"],
   [/\/(?:Register|Delete)Schedule$/, "produce"],
+  [/\/DeleteKeys$/, "delete"],
   // It is a step of a restore, and returns no records.
   [/\/GetRestore$/, "manage"],
   // It needs the secret id of a stream, and each subscription is authorized as in Follow.
