@@ -387,6 +387,7 @@ const UNFILTERED_READERS = {
     "A job can follow an open transaction. It returns only committed records.",
   "topics/jobs/postponed-erasure.ts":
     "It reads the keys of unfinished jobs, and returns no record.",
+  "topics/jobs/key-jobs.ts": "A job can follow an open transaction. It returns no record.",
   "topics/reading/reader.ts": "It is the filter.",
   "topics/replica/partition-machine.ts": "The key index and the conflict window cover all records.",
   "topics/cleanup/size-meter.ts": "It adds up the sizes of frames.",
