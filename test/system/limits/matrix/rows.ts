@@ -8,11 +8,13 @@ import { RPC_ROWS } from "./rpc-rows.ts";
 import { STREAM_ROWS } from "./stream-rows.ts";
 import { WHOLE_APPEND_ROWS } from "./whole-append-rows.ts";
 import { WHOLE_KEY_ROWS } from "./whole-key-rows.ts";
+import { WHOLE_READ_ROWS } from "./whole-read-rows.ts";
 
 export const ROWS: readonly Row[] = [
   ...RPC_ROWS,
   ...PREFIX_ROWS,
   ...WHOLE_KEY_ROWS,
+  ...WHOLE_READ_ROWS,
   ...WHOLE_APPEND_ROWS,
   ...STREAM_ROWS,
   ...PAGE_ROWS,
