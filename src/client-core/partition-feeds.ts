@@ -12,6 +12,7 @@
  */
 import { Backoff } from "../base/backoff.ts";
 import { ByteWriter, readVarint, type Varint } from "../base/bytes.ts";
+import type { Cursor } from "../base/cursor.ts";
 import { partitionName } from "../base/partitions.ts";
 import { pause } from "../base/pause.ts";
 import {
@@ -20,7 +21,7 @@ import {
   CONSUME_RESPONSE_RECORDS_NUMBER,
 } from "../gen/fields.ts";
 import { ConsumedRecord } from "./consumed-record.ts";
-import type { Cursor, CursorTracker } from "./cursor.ts";
+import type { CursorTracker } from "./cursor.ts";
 import { nextWindow, PAGE_BYTES_MIN } from "./link-window.ts";
 import {
   EVERYTHING,

@@ -3,8 +3,9 @@
  * way. For a partition that fails or is slow, it waits only if the order of a key depends on that: see `FeedOptions.isByKey`.
  */
 import { onAbort } from "../base/abortable.ts";
+import type { Cursor } from "../base/cursor.ts";
 import type { ConsumedRecord } from "./consumed-record.ts";
-import { afterGrowth, type Cursor, CursorTracker } from "./cursor.ts";
+import { afterGrowth, CursorTracker } from "./cursor.ts";
 import {
   type Feed,
   type FeedOptions,

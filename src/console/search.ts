@@ -1,6 +1,6 @@
+import { type Cursor, formatCursor, parseCursor } from "../base/cursor.ts";
 import { partitionOfKey } from "../base/partitions.ts";
 import { parseCalendarTime, parseTime } from "../base/times.ts";
-import { type Cursor, formatCursor, parseCursor } from "../client-core/cursor.ts";
 import { escapeBytes, plainTextOf, unescapeBytes } from "./notations.ts";
 import { clockTime } from "./text.ts";
 import { type Layout, parsePartition } from "./topic-state.ts";

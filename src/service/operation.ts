@@ -8,8 +8,8 @@ import type { TopicUse } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";
 import type { RequestLimits } from "./limits.ts";
 import type { NodeSource } from "./node-source.ts";
+import type { Forwarded } from "./routing/errors.ts";
 import type { ChosenPartition } from "./routing/partition-choice.ts";
-import type { WholeTopic } from "./routing/whole-topic.ts";
 
 /** The partition of a request, and which server can serve it. */
 export interface Target extends PartitionAddress {
@@ -20,6 +20,11 @@ export interface Target extends PartitionAddress {
   readonly onlyHere?: true;
   /** An older server would ignore a field of the request, so it must refuse the forwarded request. */
   readonly needsOwnVersion?: boolean;
+}
+
+/** One attempt to have another server serve a request. */
+export interface Attempt extends Forwarded {
+  readonly context: RequestContext;
 }
 
 /** What an operation's requests are about, and which server serves them. */
@@ -60,11 +65,6 @@ export interface Operation<Request, Result> extends Rule<Request> {
     context: RequestContext,
     need: TopicNeed,
   ) => Promise<Result>;
-  /**
-   * Serves a request that names a partitioned topic, if `partitionOf` selects no partition or refuses to. It runs on the
-   * server that the client has called, and the request has been authorized and metered.
-   */
-  readonly serveWhole?: ((whole: WholeTopic, request: Request) => Promise<Result>) | undefined;
   /** Counts the records of a request, for a caller that has limits. */
   readonly meterRequest?: ((request: Request, meter: CallerMeter) => void) | undefined;
   /** Counts the records of a result. @returns the result, or a stream that counts its records as they pass */

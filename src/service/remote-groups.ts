@@ -11,8 +11,8 @@ import {
   useOfGroup,
 } from "./groups.ts";
 import type { StartRequest } from "./log/selection.ts";
+import type { Attempt } from "./operation.ts";
 import { FROM_LEADER, type Operation, operation, withUse } from "./operation.ts";
-import type { Attempt } from "./service.ts";
 
 /** A consumer group in one partition. */
 export interface GroupSummary {

@@ -1,6 +1,5 @@
 import type { DeletedTopic, TopicInfo } from "../topics/topics.ts";
-import type { ConsistentRead, TopicRequest } from "./operation.ts";
-import type { Attempt } from "./service.ts";
+import type { Attempt, ConsistentRead, TopicRequest } from "./operation.ts";
 import type { CreateRequest, GrowRequest, UpdateRequest } from "./topics.ts";
 
 /** As `RemoteLog`, for the operations that administer topics. */

@@ -15,9 +15,9 @@ import type { Change, RequestContext } from "./context.ts";
 import { KafkaDirectory } from "./kafka/directory.ts";
 import type { RemoteLog } from "./log/remote-log.ts";
 import type { NodeSource } from "./node-source.ts";
-import type { Operation, Target, TopicRequest } from "./operation.ts";
+import type { Attempt, Operation, Target, TopicRequest } from "./operation.ts";
 import { onAllPartitions, type PartitionOutcome } from "./routing/all-partitions.ts";
-import { type Forwarded, notLeader } from "./routing/errors.ts";
+import { notLeader } from "./routing/errors.ts";
 import { LeaderSearch, sharedWaitEndMs } from "./routing/leader-search.ts";
 import {
   checkNotReplaced,
@@ -30,15 +30,10 @@ import {
   toPartition,
   withGroupHint,
 } from "./routing/partition-router.ts";
-import { WholeTopic } from "./routing/whole-topic.ts";
+import { type WholeOperation, WholeTopic } from "./whole-topic.ts";
 
 /** The memory of a request for one of many partitions, and of its decoded response. */
 export const SPANNED_PARTITION_BYTES = 4 * KIB;
-
-/** One attempt to have another server serve a request. */
-export interface Attempt extends Forwarded {
-  readonly context: RequestContext;
-}
 
 /** Another server's response, which the front end passes on without decoding it. */
 export class Relayed<Response> {
@@ -72,7 +67,7 @@ export type Span<Request, Result, Other> = (
 ) => Promise<Other>;
 
 interface AuthorizedCall<Request, Result, Other> {
-  readonly operation: Operation<Request, Result>;
+  readonly operation: Operation<Request, Result> & Partial<WholeOperation<Request, Result>>;
   readonly request: Request;
   readonly context: RequestContext;
   readonly forward: Forward<Other>;
@@ -124,7 +119,7 @@ export const neverForward: Forward<never> = () => {
  * | admit | `admission/admission.ts` | Before the body is read: authentication, deadline, limits and memory budgets. |
  * | authorize | `access/guard.ts` | The caller must have the entrance's action on the resource of the request. |
  * | meter | `access/caller-meter.ts` | Records count against the caller's limits. The front end counts the bytes. |
- * | partition | `routing/partition-router.ts` | If the request names a partitioned topic, its keys select a partition. If they select none or several, `routing/whole-topic.ts` serves it in parts. |
+ * | partition | `routing/partition-router.ts` | If the request names a partitioned topic, its keys select a partition. If they select none or several, `whole-topic.ts` serves it in parts. |
  * | route | `routing/leader-search.ts` | The request is served here, or forwarded once to the leader. |
  * | validate, serve | the operation | The operation checks its limits, and calls the topic. |
  *

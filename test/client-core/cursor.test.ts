@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CursorTracker, formatCursor, parseCursor } from "../../src/client-core/cursor.ts";
+import { formatCursor, parseCursor } from "../../src/base/cursor.ts";
+import { CursorTracker } from "../../src/client-core/cursor.ts";
 
 // Goal: users store cursors, so their text must not change, and a damaged one must not start a read elsewhere.
 

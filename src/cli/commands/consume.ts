@@ -1,8 +1,8 @@
 import { UsageError } from "../../base/command-errors.ts";
+import { type Cursor, parseCursor } from "../../base/cursor.ts";
 import { choice } from "../../base/setting-types.ts";
 import { printDuration } from "../../base/units.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
-import { type Cursor, parseCursor } from "../../client-core/cursor.ts";
 import { KeyOrder } from "../../gen/proglog/v1/log_service_pb.ts";
 import { COUNT, type CommandInput, flag } from "../command.ts";
 import { CursorFile } from "../consume/cursor-file.ts";

@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { CommandError } from "../../base/command-errors.ts";
+import { type Cursor, parseCursor } from "../../base/cursor.ts";
 import { platformCode } from "../../base/errors.ts";
-import { type Cursor, parseCursor } from "../../client-core/cursor.ts";
 import { renameNow } from "../../platform/node-file-system.ts";
 import { stateOf } from "../../platform/platform-errors.ts";
 

@@ -1,7 +1,8 @@
 import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
+import { type Cursor, formatCursor, parseCursor } from "../../base/cursor.ts";
 import { partitionName, partitionOfKey, partitionWithId } from "../../base/partitions.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
-import { afterGrowth, type Cursor, formatCursor, parseCursor } from "../../client-core/cursor.ts";
+import { afterGrowth } from "../../client-core/cursor.ts";
 import {
   PartitionedReader,
   type PartitionedReadOptions,

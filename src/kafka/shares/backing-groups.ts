@@ -5,7 +5,7 @@ import {
   settingsOfNewGroup,
   startOf,
 } from "../../service/kafka/shares/configs.ts";
-import type { Operation, TopicRequest } from "../../service/operation.ts";
+import type { Attempt, Operation, TopicRequest } from "../../service/operation.ts";
 import {
   GROUP_CHANGES,
   type GroupSummary,
@@ -13,7 +13,7 @@ import {
   SUMMARIZE_GROUP,
 } from "../../service/remote-groups.ts";
 import { type PartitionOutcome, requireAll } from "../../service/routing/all-partitions.ts";
-import { type Attempt, SPANNED_PARTITION_BYTES } from "../../service/service.ts";
+import { SPANNED_PARTITION_BYTES } from "../../service/service.ts";
 import { type GroupSettings, OLD_DEAD_LETTERS_MAX } from "../../topics/definitions/settings.ts";
 import { change } from "../admin/items.ts";
 import { ITEM_BYTES } from "../api.ts";

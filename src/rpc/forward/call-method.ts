@@ -8,7 +8,7 @@ import {
   toBinary,
 } from "@bufbuild/protobuf";
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
-import type { Attempt } from "../../service/service.ts";
+import type { Attempt } from "../../service/operation.ts";
 import type { ForwardingClient } from "./forwarding-client.ts";
 
 /** Forwards a request that did not arrive as an RPC, and decodes the response. */

@@ -18,8 +18,9 @@ import {
 import type { HttpCalls } from "../../http/client.ts";
 import { type Margin, marginOf } from "../../service/admission/deadlines.ts";
 import type { RequestContext } from "../../service/context.ts";
+import type { Attempt } from "../../service/operation.ts";
 import { AttemptError, isLateBySilence, unansweredError } from "../../service/routing/errors.ts";
-import type { Attempt, Service } from "../../service/service.ts";
+import type { Service } from "../../service/service.ts";
 import { encodedOf } from "../calls/envelope.ts";
 import type { BidiStreamingMethod, Encoded, MessageSource, Messages, Screened } from "../method.ts";
 import { type GrpcStream, openGrpc } from "../peer/client.ts";

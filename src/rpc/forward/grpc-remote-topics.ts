@@ -1,9 +1,8 @@
 import { ERASE_AUTO } from "../../base/setting-definitions.ts";
 import { Partitioning, type Topic, TopicService } from "../../gen/proglog/v1/topic_service_pb.ts";
-import type { ConsistentRead, TopicRequest } from "../../service/operation.ts";
+import type { Attempt, ConsistentRead, TopicRequest } from "../../service/operation.ts";
 import type { RemoteTopics } from "../../service/remote-topics.ts";
 import { AttemptError } from "../../service/routing/errors.ts";
-import type { Attempt } from "../../service/service.ts";
 import type { CreateRequest, GrowRequest, UpdateRequest } from "../../service/topics.ts";
 import { DEFAULT_TOPIC_SETTINGS, effectiveSettings } from "../../topics/definitions/settings.ts";
 import type { DeletedTopic, TopicInfo } from "../../topics/topics.ts";

@@ -3,7 +3,7 @@ import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { KeyOrder, type ListKeysResponse } from "../../gen/proglog/v1/log_service_pb.ts";
 import type { ListKeysRequest, ListKeysResult } from "../../service/log/list-keys.ts";
 import type { RecordSlice } from "../../service/log/slices.ts";
-import { readListToken, writeListToken } from "../log/list-token.ts";
+import { readListToken, writeListToken } from "../messages/list-token.ts";
 
 /** @param request must have a `topicId` if it has a position */
 export function toListFields(request: ListKeysRequest) {

@@ -14,9 +14,9 @@ import { fieldError } from "../../service/request-errors.ts";
 import { encodedOf } from "../calls/envelope.ts";
 import { checkKnownFields, readRequest } from "../check-request.ts";
 import { toConsistency, toKeySelector } from "../fields.ts";
+import { cursorOfList, readListToken, writeListToken } from "../messages/list-token.ts";
 import type { Encoded, UnaryMethod } from "../method.ts";
 import { recordsAt } from "../record-count.ts";
-import { cursorOfList, readListToken, writeListToken } from "./list-token.ts";
 import { encodeConsumed, sizesFor } from "./responses.ts";
 
 /** LogService.ListKeys. */

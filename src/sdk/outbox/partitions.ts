@@ -1,6 +1,7 @@
 /** What the outbox needs for partitioned topics. */
+
+import { type Cursor, formatCursor, parseCursor } from "../../base/cursor.ts";
 import { partitionName, partitionOfKey } from "../../base/partitions.ts";
-import { type Cursor, formatCursor, parseCursor } from "../../client-core/cursor.ts";
 import type { PartitionLayout } from "../../client-core/partition-layout.ts";
 import type { LogError } from "../log-error.ts";
 import type { LogRecord, ReadOptions, Topic } from "../types.ts";

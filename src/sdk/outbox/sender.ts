@@ -1,6 +1,6 @@
 import { Backoff } from "../../base/backoff.ts";
 import { concat } from "../../base/bytes.ts";
-import { formatCursor } from "../../client-core/cursor.ts";
+import { formatCursor } from "../../base/cursor.ts";
 import { layoutOf, type PartitionLayout } from "../../client-core/partition-layout.ts";
 import { BatchSender } from "../append/batch-sender.ts";
 import { encodeOptions, optionFields } from "../append/record-options.ts";

@@ -1,4 +1,4 @@
-import { parseCursor } from "../../client-core/cursor.ts";
+import { parseCursor } from "../../base/cursor.ts";
 import { invalid } from "../input.ts";
 
 /**

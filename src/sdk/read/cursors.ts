@@ -1,6 +1,7 @@
 /** Checks the cursors that programs pass to reads. */
+
+import { type Cursor, parseCursor } from "../../base/cursor.ts";
 import { partitionWithId } from "../../base/partitions.ts";
-import { type Cursor, parseCursor } from "../../client-core/cursor.ts";
 import { layoutOf } from "../../client-core/partition-layout.ts";
 import { type ReadOptions, read } from "../../client-core/reader.ts";
 import { invalid } from "../input.ts";

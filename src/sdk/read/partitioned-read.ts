@@ -1,7 +1,8 @@
 /** The reads that concern partitions or start at a cursor. This code is loaded on first use. */
 
+import { type Cursor, formatCursor, parseCursor } from "../../base/cursor.ts";
 import { partitionName } from "../../base/partitions.ts";
-import { afterGrowth, type Cursor, formatCursor, parseCursor } from "../../client-core/cursor.ts";
+import { afterGrowth } from "../../client-core/cursor.ts";
 import { startAt } from "../../client-core/partition-feeds.ts";
 import {
   layoutOf,

@@ -9,14 +9,16 @@
  * | 4 | `cluster/maintenance/immediate-erasure.ts` | On request, it erases the records. |
  * | 5 | `deletion-tally.ts`, `deletion-progress.ts` | A failure reports the counts, and a token with which the next call continues. |
  */
+
 import { useOfKeys, useOfPrefix, WHOLE_TOPIC } from "../access/topic-use.ts";
-import { type Operation, TO_LEADER, withUse } from "../operation.ts";
+import { TO_LEADER, withUse } from "../operation.ts";
 import { partitionOfKeys } from "../routing/partition-choice.ts";
+import type { WholeOperation } from "../whole-topic.ts";
 import type { DeletedCounts, DeleteKeysRequest } from "./deletion-tally.ts";
 import { PartitionDeletion } from "./partition-deletion.ts";
 import { TopicDeletion } from "./topic-deletion.ts";
 
-export const DELETE_KEYS: Operation<DeleteKeysRequest, DeletedCounts> = {
+export const DELETE_KEYS: WholeOperation<DeleteKeysRequest, DeletedCounts> = {
   ...withUse(TO_LEADER, ({ erase, selector: { key, isPrefix } }: DeleteKeysRequest) => {
     // An erasure also hurries that of all other deleted keys.
     if (erase) return WHOLE_TOPIC;

@@ -1,6 +1,5 @@
 import type { Acknowledgement } from "../../topics/topics.ts";
-import type { ConsistentRead } from "../operation.ts";
-import type { Attempt } from "../service.ts";
+import type { Attempt, ConsistentRead } from "../operation.ts";
 import type { TopicBounds } from "../topics.ts";
 import type { AppendRequest } from "./append.ts";
 import type { DeletedCounts, DeleteKeysRequest } from "./deletion-tally.ts";

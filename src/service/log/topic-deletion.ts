@@ -4,8 +4,8 @@ import { allPartitions, partitionName } from "../../base/partitions.ts";
 import { waitFor } from "../../base/wait.ts";
 import type { Operation } from "../operation.ts";
 import { PARTITIONS_AT_ONCE } from "../routing/all-partitions.ts";
-import type { WholeTopic } from "../routing/whole-topic.ts";
 import { SPANNED_PARTITION_BYTES } from "../service.ts";
+import type { WholeTopic } from "../whole-topic.ts";
 import {
   ERASURE,
   firstPlaceIn,

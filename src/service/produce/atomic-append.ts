@@ -1,12 +1,12 @@
 import { ProglogError } from "../../base/errors.ts";
 import { partitionName } from "../../base/partitions.ts";
-import type { WholeTopic } from "../routing/whole-topic.ts";
-import { CommitPlan } from "../transactions/commit-plan.ts";
-import { untilChecked } from "../transactions/expectations.ts";
 import type { AppendRequest } from "../log/append.ts";
 import { auditDeletions } from "../log/deleted-keys.ts";
 import { acknowledgementOf, describedOf, type Produced } from "../log/produced.ts";
 import { afterSomeParts } from "../log/sub-batch.ts";
+import { CommitPlan } from "../transactions/commit-plan.ts";
+import { untilChecked } from "../transactions/expectations.ts";
+import type { WholeTopic } from "../whole-topic.ts";
 
 /** Appends a checked batch whose records or expected keys may be in several partitions, in a transaction. */
 export async function appendAtomically(

@@ -1,5 +1,7 @@
 /* A batch that names a partitioned topic, and that no single partition can take by itself (ADR 106). */
+
 import { elementAt, hasReason, ProglogError } from "../../base/errors.ts";
+import { forEachOf } from "../../base/for-each.ts";
 import { partitionName, partitionOfId, partitionOfKey } from "../../base/partitions.ts";
 import { KIB } from "../../base/units.ts";
 import { keyOf } from "../../cluster/transactions/parts.ts";
@@ -9,18 +11,16 @@ import { findStreamRecords, refuseStreamRecords } from "../../topics/records/str
 import type { Acknowledgement } from "../../topics/topics.ts";
 import { asksForDelay } from "../access/topic-use.ts";
 import { OBJECT_BYTES } from "../limits.ts";
-import type { Operation } from "../operation.ts";
-import type { WholeTopic } from "../routing/whole-topic.ts";
-import { SPANNED_PARTITION_BYTES } from "../service.ts";
 import { APPEND, type AppendRequest, checkOnce } from "../log/append.ts";
 import { partitionOfBatch } from "../log/append-partition.ts";
-import { expectationBytes } from "../transactions/expectations.ts";
-import { forEachOf } from "../../base/for-each.ts";
-import { PARTITIONS_AT_ONCE } from "../routing/all-partitions.ts";
-import { appendAtomically } from "./atomic-append.ts";
 import { isDerivedId } from "../log/idempotency-key.ts";
 import { acknowledgementOf, type PlacedRecord, type Produced } from "../log/produced.ts";
 import { afterSomeParts, mayHaveWritten, renumbered, SubBatches } from "../log/sub-batch.ts";
+import { PARTITIONS_AT_ONCE } from "../routing/all-partitions.ts";
+import { SPANNED_PARTITION_BYTES } from "../service.ts";
+import { expectationBytes } from "../transactions/expectations.ts";
+import type { WholeOperation, WholeTopic } from "../whole-topic.ts";
+import { appendAtomically } from "./atomic-append.ts";
 
 /** How often the records are copied on their way to the leaders, and in a transaction. */
 const [PART_COPIES, TRANSACTION_COPIES] = [2, 3];
@@ -32,7 +32,7 @@ const COPYING_PARTS_AT_ONCE = 4;
 const [RECORD_LIMIT_MIN, ADDED_BYTES_MAX] = [KIB, 256];
 
 /** As {@link APPEND}, but the records may belong to any partitions of the topic. */
-export const PRODUCE: Operation<AppendRequest, Produced> = {
+export const PRODUCE: WholeOperation<AppendRequest, Produced> = {
   ...APPEND,
 
   async serveWhole(whole, request) {

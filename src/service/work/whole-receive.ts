@@ -6,6 +6,7 @@
  * 2. Receive from one ready partition after the other, without waiting, until one has records.
  * 3. If none is ready, join the long polls that all idle workers of the group share.
  */
+
 import { Backoff, NO_JITTER } from "../../base/backoff.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { allPartitions, partitionName } from "../../base/partitions.ts";
@@ -21,7 +22,7 @@ import type { ReadinessReport, UnavailablePartition } from "../readiness/local-p
 import { type AskServer, PartitionSearch } from "../readiness/partition-search.ts";
 import type { SharedPolls } from "../readiness/shared-polls.ts";
 import { sharedWaitEndMs } from "../routing/leader-search.ts";
-import type { ForwardPart, WholeTopic } from "../routing/whole-topic.ts";
+import type { ForwardPart, WholeOperation, WholeTopic } from "../whole-topic.ts";
 import {
   afterSettling,
   type ForwardSettle,
@@ -85,7 +86,7 @@ const RECEIVE_PART: Operation<ReceiveRequest, Receipt | RelayedReceipt> = RECEIV
 export function receiveOperation(
   remote: RemoteWork,
   polls: SharedPolls,
-): Operation<ReceiveRequest, Receipt | WholeReceipt> {
+): WholeOperation<ReceiveRequest, Receipt | WholeReceipt> {
   const shared = { remote, polls, turn: 0 };
   return {
     ...RECEIVE,

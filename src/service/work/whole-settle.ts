@@ -5,8 +5,7 @@ import type { Settlement } from "../../topics/groups/commands.ts";
 import { LOST_MAX } from "../../topics/groups/state/settlements.ts";
 import { checkNotGrown, partitionRequired } from "../../topics/records/partitioning.ts";
 import { checkSettlements, SETTLE, type SettleRequest, TO_SETTLE } from "../groups.ts";
-import type { Operation } from "../operation.ts";
-import type { ForwardPart, WholeTopic } from "../routing/whole-topic.ts";
+import type { ForwardPart, WholeOperation, WholeTopic } from "../whole-topic.ts";
 import { partitionOfDelivery } from "./delivery-ids.ts";
 
 export type ForwardSettle = ForwardPart<SettleRequest, SettleResult>;
@@ -23,7 +22,7 @@ export interface SettledPart extends SettleResult {
 }
 
 /** `SETTLE`, which also accepts the name of a partitioned topic. */
-export function settleOperation(forward: ForwardSettle): Operation<SettleRequest, Settled> {
+export function settleOperation(forward: ForwardSettle): WholeOperation<SettleRequest, Settled> {
   return {
     ...SETTLE,
     followsGrowth: true,

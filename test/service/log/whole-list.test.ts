@@ -3,12 +3,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EMPTY_BYTES, encodeText } from "../../../src/base/bytes.ts";
-import { readListToken, writeListToken } from "../../../src/rpc/log/list-token.ts";
+import { readListToken, writeListToken } from "../../../src/rpc/messages/list-token.ts";
 import { keyOfFirst } from "../../../src/service/log/key-page.ts";
 import type { ListKeysRequest, ListKeysResult } from "../../../src/service/log/list-keys.ts";
 import { measureStored } from "../../../src/service/log/slices.ts";
 import { LIST_ALL_KEYS } from "../../../src/service/log/whole/list-keys.ts";
-import type { WholeTopic } from "../../../src/service/routing/whole-topic.ts";
+import type { WholeTopic } from "../../../src/service/whole-topic.ts";
 import { encodeRecords } from "../../../src/topics/records/record.ts";
 import { integersFrom } from "../../topics/keys/support.ts";
 

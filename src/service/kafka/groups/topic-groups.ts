@@ -22,11 +22,17 @@ import { topicResource } from "../../access/rules.ts";
 import type { RequestContext } from "../../context.ts";
 import type { Start } from "../../log/selection.ts";
 import type { NodeSource } from "../../node-source.ts";
-import { ANYWHERE, type ConsistentRead, operation, type TopicRequest } from "../../operation.ts";
+import {
+  ANYWHERE,
+  type Attempt,
+  type ConsistentRead,
+  operation,
+  type TopicRequest,
+} from "../../operation.ts";
 import { fieldError } from "../../request-errors.ts";
 import { requireAll } from "../../routing/all-partitions.ts";
 import { LeaderSearch, sharedWaitEndMs } from "../../routing/leader-search.ts";
-import { type Attempt, type Forward, SPANNED_PARTITION_BYTES } from "../../service.ts";
+import { type Forward, SPANNED_PARTITION_BYTES } from "../../service.ts";
 import { FIND_OFFSET } from "../../topics.ts";
 import { checkGroupId } from "./errors.ts";
 import { groupCall } from "./group-operation.ts";

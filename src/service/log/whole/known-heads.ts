@@ -1,6 +1,6 @@
 import { KIB, MIB } from "../../../base/units.ts";
 import type { NodeSource } from "../../node-source.ts";
-import type { WholeTopic } from "../../routing/whole-topic.ts";
+import type { WholeTopic } from "../../whole-topic.ts";
 import type { Selection } from "../selection.ts";
 
 /** The next record of a partition, for a reader at some position. */

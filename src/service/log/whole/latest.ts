@@ -6,9 +6,8 @@ import { offsetNeedsPartition } from "../../../topics/records/partitioning.ts";
 import type { RecordRun } from "../../../topics/records/reads.ts";
 import { isTombstone } from "../../../topics/records/record.ts";
 import { OBJECT_BYTES, toCount } from "../../limits.ts";
-import type { Operation } from "../../operation.ts";
 import { partitionOfKeys } from "../../routing/partition-choice.ts";
-import type { WholeTopic } from "../../routing/whole-topic.ts";
+import type { WholeOperation, WholeTopic } from "../../whole-topic.ts";
 import { checkNoEmptyKey, type LatestRequest, type LatestResult, READ_LATEST } from "../latest.ts";
 import { emptySlice, PARTITION_FIELD_BYTES } from "../slices.ts";
 import { type HeldRecord, HeldRecords } from "./held-records.ts";
@@ -39,7 +38,7 @@ export interface WholeLatestResult extends LatestResult {
 }
 
 /** {@link READ_LATEST} for the keys of any partitions (ADR 106). */
-export const GET_LATEST: Operation<LatestRequest, WholeLatestResult> = {
+export const GET_LATEST: WholeOperation<LatestRequest, WholeLatestResult> = {
   ...READ_LATEST,
   async serveWhole(whole, request) {
     checkNoEmptyKey(request.keys);

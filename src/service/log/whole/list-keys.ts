@@ -7,9 +7,8 @@ import { topicReplaced } from "../../../topics/definitions/errors.ts";
 import { SEARCH_MS_MAX } from "../../../topics/keys/keyed-records.ts";
 import type { PartitionedTopic } from "../../../topics/records/partitioning.ts";
 import { OBJECT_BYTES, PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX, toCount } from "../../limits.ts";
-import type { Operation } from "../../operation.ts";
 import { fieldError } from "../../request-errors.ts";
-import type { WholeTopic } from "../../routing/whole-topic.ts";
+import type { WholeOperation, WholeTopic } from "../../whole-topic.ts";
 import { PAGE_BYTES_MAX } from "../key-page.ts";
 import {
   LIST_KEYS,
@@ -44,7 +43,7 @@ export interface WholeListResult {
 }
 
 /** {@link LIST_KEYS} for all partitions of a topic (ADR 106). */
-export const LIST_ALL_KEYS: Operation<ListKeysRequest, ListKeysResult | WholeListResult> = {
+export const LIST_ALL_KEYS: WholeOperation<ListKeysRequest, ListKeysResult | WholeListResult> = {
   ...LIST_KEYS,
   serveWhole: async (whole, request) => await new WholeList(whole, request).read(),
   meterResult(result, meter) {

@@ -1,15 +1,17 @@
 import { parseCursor } from "../../../base/cursor.ts";
 import { hasReason } from "../../../base/errors.ts";
 import { STREAM_BYTES_MAX } from "../../limits.ts";
-import type { Operation } from "../../operation.ts";
-import type { WholeTopic } from "../../routing/whole-topic.ts";
+import type { WholeOperation, WholeTopic } from "../../whole-topic.ts";
 import { recordsMaxOf, waitMsOf } from "../bounds.ts";
 import { READ, type ReadRequest, type ReadResult } from "../read.ts";
 import { openMerged } from "./open-merged.ts";
 import { readWhole } from "./read.ts";
 
 /** Reads the records of one response, from one partition or from all partitions of a topic. */
-export const POLL_TOPIC: Operation<ReadRequest, ReadResult> = { ...READ, serveWhole: pollWhole };
+export const POLL_TOPIC: WholeOperation<ReadRequest, ReadResult> = {
+  ...READ,
+  serveWhole: pollWhole,
+};
 
 /** Reads one page of a partitioned topic. If there are no records yet, it waits for the first ones. */
 export async function pollWhole(whole: WholeTopic, request: ReadRequest): Promise<ReadResult> {

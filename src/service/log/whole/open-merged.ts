@@ -16,7 +16,7 @@ import { fieldError } from "../../request-errors.ts";
 import { PARTITIONS_AT_ONCE } from "../../routing/all-partitions.ts";
 import { AttemptError, type Forwarded, notLeader, unansweredError } from "../../routing/errors.ts";
 import { PartContext } from "../../routing/part-context.ts";
-import type { WholeTopic } from "../../routing/whole-topic.ts";
+import type { WholeTopic } from "../../whole-topic.ts";
 import type { Pace } from "../cursor.ts";
 import { startIn } from "../places.ts";
 import { BY_SELECTION, type Selection } from "../selection.ts";

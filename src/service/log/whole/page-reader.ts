@@ -3,7 +3,7 @@ import { assert } from "../../../base/errors.ts";
 import { forEachOf } from "../../../base/for-each.ts";
 import { KIB } from "../../../base/units.ts";
 import { STREAM_RECORDS_MAX, STREAM_RESERVE_BYTES, toCount } from "../../limits.ts";
-import type { WholeTopic } from "../../routing/whole-topic.ts";
+import type { WholeTopic } from "../../whole-topic.ts";
 import { recordsMaxOf } from "../bounds.ts";
 import { endIn, type PartitionStart } from "../places.ts";
 import { READ, type ReadRequest, type ReadResult } from "../read.ts";

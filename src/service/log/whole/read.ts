@@ -1,5 +1,5 @@
 import { formatCursor, type PartitionPosition } from "../../../base/cursor.ts";
-import type { WholeTopic } from "../../routing/whole-topic.ts";
+import type { WholeTopic } from "../../whole-topic.ts";
 import { lastCountOf } from "../bounds.ts";
 import { covering } from "../places.ts";
 import type { ReadRequest, ReadResult } from "../read.ts";

@@ -1,7 +1,7 @@
 import type { Cursor, PartitionPosition } from "../../../base/cursor.ts";
 import { allPartitions } from "../../../base/partitions.ts";
 import { offsetNeedsPartition, rangeOf } from "../../../topics/records/partitioning.ts";
-import type { WholeTopic } from "../../routing/whole-topic.ts";
+import type { WholeTopic } from "../../whole-topic.ts";
 import { covering, type PartitionStart, startIn } from "../places.ts";
 import type { Selection } from "../selection.ts";
 import { readWholePage } from "./page-reader.ts";

@@ -1,7 +1,7 @@
 import { offsetNeedsPartition } from "../../../topics/records/partitioning.ts";
 import type { RequestContext } from "../../context.ts";
 import { STREAM_BYTES_MAX, STREAM_RECORDS_MAX, STREAM_RESERVE_BYTES } from "../../limits.ts";
-import type { Operation } from "../../operation.ts";
+import type { WholeOperation } from "../../whole-topic.ts";
 import { lastCountOf } from "../bounds.ts";
 import { withCursorAtGrowth } from "../growth.ts";
 import { openPaged } from "../paged-tail.ts";
@@ -14,7 +14,7 @@ import { type MergeSettings, openForServer, openMerged } from "./open-merged.ts"
 const POSITION_BYTES = 64;
 
 /** Streams the records of one partition or of all partitions of a topic, in either direction. */
-export const TAIL_TOPIC: Operation<TailRequest, TailResult> = {
+export const TAIL_TOPIC: WholeOperation<TailRequest, TailResult> = {
   ...TAIL,
 
   async serve(node, request, context, need) {

@@ -1,17 +1,23 @@
-import { hasReason, type ProglogError, withMetadata } from "../../base/errors.ts";
-import { forEachOf } from "../../base/for-each.ts";
-import { partitionName } from "../../base/partitions.ts";
-import { topicNotFound, topicReplaced } from "../../topics/definitions/errors.ts";
-import type { PartitionedTopic } from "../../topics/records/partitioning.ts";
-import type { RequestContext } from "../context.ts";
-import type { RemoteLog } from "../log/remote-log.ts";
-import type { NodeSource } from "../node-source.ts";
-import type { Operation, TopicRequest } from "../operation.ts";
-import { PARTITIONS_AT_ONCE } from "./all-partitions.ts";
-import type { Forwarded } from "./errors.ts";
-import { PartContext } from "./part-context.ts";
+import { hasReason, type ProglogError, withMetadata } from "../base/errors.ts";
+import { forEachOf } from "../base/for-each.ts";
+import { partitionName } from "../base/partitions.ts";
+import { topicNotFound, topicReplaced } from "../topics/definitions/errors.ts";
+import type { PartitionedTopic } from "../topics/records/partitioning.ts";
+import type { RequestContext } from "./context.ts";
+import type { RemoteLog } from "./log/remote-log.ts";
+import type { NodeSource } from "./node-source.ts";
+import type { Attempt, Operation, TopicRequest } from "./operation.ts";
+import { PARTITIONS_AT_ONCE } from "./routing/all-partitions.ts";
+import { PartContext } from "./routing/part-context.ts";
 
-type Attempt = Forwarded & { readonly context: RequestContext };
+/** An operation that can cover all partitions of a topic. */
+export interface WholeOperation<Request, Result> extends Operation<Request, Result> {
+  /**
+   * Serves a request that names a partitioned topic, if `partitionOf` selects no partition or refuses to. It runs on the
+   * server that the client has called, and the request has been authorized and metered.
+   */
+  readonly serveWhole: (whole: WholeTopic, request: Request) => Promise<Result>;
+}
 
 /** Sends a request for one partition to another server, as the methods of {@link RemoteLog} do. */
 export type ForwardPart<Request, Result> = (attempt: Attempt, request: Request) => Promise<Result>;
