@@ -45,7 +45,7 @@ export function checkGrowth(
   if (present === 1 && !isByClient) {
     throw invalid(
       "partitioning",
-      "a key could then have records in several partitions, and requests with a key would have to name one. To accept this, set partitioning to client (PARTITIONING_CLIENT in the API)",
+      "a key could then have records in several partitions, and appends with a key would have to name one. To accept this, set partitioning to client (PARTITIONING_CLIENT in the API)",
     );
   }
   for (const { name, settings, state } of first.machine.state.groups.all()) {

@@ -2,7 +2,7 @@ import { type PartitionPosition, parseCursor } from "../../../base/cursor.ts";
 import { assert } from "../../../base/errors.ts";
 import { forEachOf } from "../../../base/for-each.ts";
 import { KIB } from "../../../base/units.ts";
-import { STREAM_RECORDS_MAX, STREAM_RESERVE_BYTES, toCount } from "../../limits.ts";
+import { STREAM_RESERVE_BYTES, toCount } from "../../limits.ts";
 import type { WholeTopic } from "../../whole-topic.ts";
 import { recordsMaxOf } from "../bounds.ts";
 import { endIn, type PartitionStart } from "../places.ts";
@@ -23,6 +23,8 @@ const PAGE_BYTES_PER_PARTITION = 64 * KIB;
 /** The memory of a partition's objects, and of a record's besides its bytes. */
 const FEED_BYTES = KIB;
 const RECORD_BYTES = KIB;
+/** The objects of a page's records may take this multiple of its largest size. */
+const OBJECTS_FACTOR = 2;
 
 /** The records of one response, and the positions around them. */
 export interface WholePage {
@@ -58,7 +60,7 @@ export async function readWholePage(
   const wanted = Math.max(STREAM_RESERVE_BYTES, starts.length * PAGE_BYTES_PER_PARTITION);
   const max = context.responseBytesMax(Math.min(request.sizes.answerBytesMax, wanted));
   const limits = {
-    recordsMax: Math.min(recordsMaxOf(request), STREAM_RECORDS_MAX),
+    recordsMax: Math.min(recordsMaxOf(request), Math.floor((OBJECTS_FACTOR * max) / RECORD_BYTES)),
     bytesMax: toCount(request.bytesMax, { fallback: max, max }),
     measure: request.sizes.measure,
   };

@@ -25,6 +25,7 @@ export const READERS: Feature = {
     ...[
       "read of one key",
       "merged read",
+      "record merged by the server",
       "merged read resumed from a cursor",
       "read of one partition",
     ],
@@ -35,11 +36,11 @@ export const READERS: Feature = {
     const log = host.connect(world.cluster.administratorToken);
     const services = host.services(world.cluster.administratorToken);
     const checks = [
-      (topic: TopicHistory) => readAll(world, log, topic.siblings, {}),
+      (topic: TopicHistory) => readAll(world, log, services, topic.siblings, {}),
       (topic: TopicHistory) =>
         world.chance(0.5)
-          ? readAll(world, log, topic.siblings, { key: world.pick(world.keys) })
-          : readAll(world, log, [topic], { partition: topic.partition ?? 0 }),
+          ? readAll(world, log, services, topic.siblings, { key: world.pick(world.keys) })
+          : readAll(world, log, services, [topic], { partition: topic.partition ?? 0 }),
       (topic: TopicHistory) => readLatest(world, log, topic),
       // Only some offsets show a missing tombstone, so this check runs more often.
       ...Array.from({ length: 3 }, () => (topic: TopicHistory) => resume(world, services, topic)),
@@ -71,13 +72,15 @@ interface Selection {
 }
 
 /**
- * Reads from the start. Now and then it stops, and begins another read at the cursor of the last record.
+ * Reads from the start. Now and then it stops, and begins another read at the cursor of the last record. Each of these
+ * reads uses either the library or one call of Consume.
  * This and the next three return why the read could not be judged.
  * @param topics the partitions that the selection covers
  */
 async function readAll(
   world: ActorContext,
   log: Log,
+  services: ServerConnection,
   topics: readonly TopicHistory[],
   selection: Selection,
 ): Promise<string | undefined> {
@@ -87,12 +90,27 @@ async function readAll(
     ...topic.now,
     nextOffset: topic.committedEnd(key === undefined ? undefined : [key]),
   }));
-  const read: LogRecord[] = [];
+  const read: { readonly partition: number | undefined; readonly entry: Entry }[] = [];
   let stopCount = 0;
+  const consumeFrom = async (from: string): Promise<void> => {
+    const { atEnd, cursor, partition, records } = await services.log.consume({
+      topic: selection.partition === undefined ? name : (topics[0]?.name ?? ""),
+      key: Buffer.from(key ?? ""),
+      cursor: from === "start" ? "" : from,
+      maxRecords: world.pick([20, 1_000]),
+    });
+    for (const one of records) {
+      const entry = fromWire(one.offset, one.appendTimeUnixUs, one.record);
+      read.push({ partition: one.partition ?? partition, entry });
+      if (one.partition !== undefined) world.count("record merged by the server");
+    }
+    if (!atEnd) await readFrom(cursor);
+  };
   const readFrom = async (from: string): Promise<void> => {
+    if (world.chance(0.4)) return await consumeFrom(from);
     let cursor: string | undefined;
     for await (const record of log.topic(name).read({ ...selection, from })) {
-      read.push(record);
+      read.push({ partition: record.partition, entry: fromClient(record) });
       if (stopCount === 2 || !world.chance(0.1)) continue;
       cursor = record.cursor;
       stopCount += 1;
@@ -107,7 +125,9 @@ async function readAll(
     world.report(`A read of [${topics}] has a record of partition ${stray.partition}`);
   for (const [at, topic] of topics.entries()) {
     const { firstOffset, nextOffset } = moments[at] ?? assert.fail();
-    const records = read.filter(({ partition }) => partition === topic.partition).map(fromClient);
+    const records = read.flatMap(({ partition, entry }) =>
+      partition === topic.partition ? [entry] : [],
+    );
     const endOffset = Math.max(nextOffset, (records.at(-1)?.offset ?? -1) + 1);
     const range = { firstOffset, endOffset, compactedTo: topic.now.nextOffset, key };
     const difference = findDifference(topic, records, range);
