@@ -104,7 +104,7 @@ const TABLE = {
   PARTITION_REQUIRED: {
     code: "failed_precondition",
     when: "The topic is partitioned, and the request applies to one partition but does not select one. If the metadata has `grownFrom`, the request has the ID that the topic had before partitions were added. If it has `mayHaveGroups`, the topic has a consumer group with a limit, so spread even a few records without a key over the partitions.",
-    fix: "Name a partition in place of the topic, such as `events~3`. After a growth, keep your offsets, use the new `topicId`, and read the new partitions from their start.",
+    fix: "Name a partition in place of the topic, such as `events~3`, or read with a `cursor` instead of offsets. After a growth, keep your offsets, use the new `topicId`, and read the new partitions from their start.",
     metadata: ["topic", "topicId", "partitionCount", "partitioning"],
   },
   KEYS_SPAN_PARTITIONS: {
