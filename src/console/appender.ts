@@ -32,7 +32,7 @@ export class Appender {
   }
 
   async #prepare(entered: LogRecord, named: number | undefined) {
-    const { name, id: topicId, partitionCount } = this.#layout;
+    const { name, id: topicId, isByKey, partitionCount } = this.#layout;
     const { record, id } = splitId(entered);
     // A producer belongs to one partition, so the server cannot choose it.
     const ofKey = record.key.length > 0 ? partitionOfKey(record.key, partitionCount) : undefined;
@@ -42,7 +42,10 @@ export class Appender {
     const { epoch, producerId } = await this.#log.openProducer({ topic, producerId: wanted });
     const producer = { id: producerId || wanted, epoch };
     const recordOptions = id === "" ? [] : [{ id }];
-    return () => this.#log.produce({ topic, topicId, records: [record], recordOptions, producer });
+    // If clients choose the partitions, any of them may have the key of a tombstone.
+    const copyTombstones = !isByKey && named === undefined && record.deletion;
+    const request = { topic, topicId, records: [record], recordOptions, producer, copyTombstones };
+    return () => this.#log.produce(request);
   }
 }
 

@@ -1,48 +1,39 @@
 import { base64Encode } from "@bufbuild/protobuf/wire";
 import type { Client } from "@connectrpc/connect";
-import { allPartitions, partitionName } from "../base/partitions.ts";
+import { statusesIn } from "../client-core/removals.ts";
 import type { LogService } from "../gen/proglog/v1/log_service_pb.ts";
 import type { TopicService } from "../gen/proglog/v1/topic_service_pb.ts";
-import { type ListedRecord, RecordWindow } from "./record-window.ts";
-import { filterOf, placeInPartition, type Source } from "./search.ts";
+import { type ListedRecord, windowOf } from "./record-window.ts";
+import type { Source } from "./search.ts";
 import { textOf } from "./text.ts";
+import { readTopic } from "./topic-state.ts";
 
 export interface ExportStep {
   readonly records: readonly ListedRecord[];
   /** The share of the work that is done, from 0 to 1. */
   readonly progress: number;
-  /** An open transaction holds back later records of this partition. */
+  /** An open transaction holds back later records. */
   readonly isHeldBack?: boolean;
 }
 
 /**
- * Reads all records that a search selects, partition by partition, each up to the end that it has when its turn comes.
+ * Reads all records that a search selects, up to the end that the topic has when the export begins.
  * A search without a position covers the whole topic. @throws if any part cannot be read
  */
 export async function* readAll(
   log: Client<typeof LogService>,
   topics: Client<typeof TopicService>,
-  { layout, search, partition: only }: Source,
+  source: Source,
   signal: AbortSignal,
 ): AsyncGenerator<ExportStep> {
-  const { name, partitionCount } = layout;
-  const place = search.place === "end" ? "start" : search.place;
-  const partitions = only === undefined ? allPartitions(partitionCount) : [only];
-  for (const [at, partition] of partitions.entries()) {
-    const topic = partitionCount === 1 ? name : partitionName(name, partition);
-    const window = new RecordWindow(log, topics, topic, filterOf(search));
-    await window.open(placeInPartition(place, partition), signal);
-    const [start, end] = [window.searchedTo, window.highWatermark];
-    while (window.searchedTo < end) {
-      await window.newer(signal);
-      const records = window.records.filter(({ offset }) => offset < end);
-      window.keep(window.searchedTo, undefined);
-      const share = Math.min(1, Number(window.searchedTo - start) / Number(end - start));
-      yield { records, progress: (at + share) / partitions.length };
-    }
-    if (window.wasHeldBack)
-      yield { records: [], progress: (at + 1) / partitions.length, isHeldBack: true };
-  }
+  const [window, place] = windowOf(log, topics, source);
+  const statuses = statusesIn(await readTopic(topics, source.layout.name, signal));
+  await window.prune(statuses, signal);
+  await window.open(place === "end" ? "start" : place, signal);
+  yield* window.rest(signal);
+  const own = source.partition === undefined ? statuses : [statuses[source.partition]];
+  if (own.some((status) => status?.openTransactions?.heldBackRecords))
+    yield { records: [], progress: 1, isHeldBack: true };
 }
 
 /** The lines that `proglog consume --format json` prints, and `proglog produce --input json` reads. */

@@ -22,12 +22,11 @@ export function JobsOfKey(props: {
     const search: Search = { key: name, text: "", partition: "", place: "end" };
     return { layout, search, partition: partitionOfSearch(search, layout) };
   }, [layout, name]);
-  const { records, hasOlder, isBusy, error, warning } = useRecords(source, false).found;
-  const failure = error ?? warning;
+  const { records, hasOlder, isBusy, error } = useRecords(source, false).found;
   const history = `${placeOf("topics", layout.name, "records")}?${queryOf(source.search)}`;
   return (
     <section aria-label="Jobs of the key">
-      <Failure text={failure} />
+      <Failure text={error} />
       {records.length > 0 ? (
         <Table columns={["Job", "Value", "Appended"]} isText>
           {records
@@ -47,9 +46,7 @@ export function JobsOfKey(props: {
             })}
         </Table>
       ) : (
-        failure === undefined && (
-          <p class="soft">{isBusy ? "Searching…" : "No job has this key."}</p>
-        )
+        error === undefined && <p class="soft">{isBusy ? "Searching…" : "No job has this key."}</p>
       )}
       {(records.length > SHOWN_MAX || (hasOlder && !isBusy)) && (
         <p class="soft">

@@ -1,6 +1,5 @@
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { encodeText } from "../base/bytes.ts";
-import { namePartitions } from "../base/partitions.ts";
 import { Action } from "../gen/proglog/v1/access_service_pb.ts";
 import { deleteKey } from "./delete-key.ts";
 import { GrantedKeys, grantedKeys, keysPlace } from "./granted-keys.tsx";
@@ -12,7 +11,7 @@ import { KeyPreview, ValuePreview } from "./record-view.tsx";
 import type { ListedRecord } from "./record-window.ts";
 import { queryOf, searchOfKey } from "./search.ts";
 import { log, may, messageOf } from "./session.ts";
-import { asSentence, clockTime, count } from "./text.ts";
+import { clockTime, count } from "./text.ts";
 import type { Layout } from "./topic-state.ts";
 
 /**
@@ -116,38 +115,33 @@ function Pages(props: {
 }) {
   const { layout, prefix, onDelete } = props;
   const stop = useMemo(() => new AbortController(), []);
-  const list = useMemo(() => new KeyList(log, layout, encodeText(prefix), stop.signal), []);
+  const list = useMemo(() => new KeyList(log, layout.name, encodeText(prefix), stop.signal), []);
   const [page, setPage] = pageParameter();
   const wanted = page * PAGE_KEYS;
   const top = useRef<HTMLDivElement>(null);
   /** The position of the first key of the page that is shown. */
   const [first, setFirst] = useState<number>();
+  const [error, setError] = useState<string>();
   useEffect(() => () => stop.abort(), []);
   useEffect(() => {
-    // It fails only when the list is no longer shown.
     list.read(wanted).then(
       () => setFirst(wanted),
-      () => {},
+      (thrown) => setError(messageOf(thrown)),
     );
   }, [wanted]);
   const isBusy = first !== wanted;
   const start = Math.max(0, (first ?? 0) - list.firstKept);
   const shown = first === undefined ? [] : list.records.slice(start, start + PAGE_KEYS);
   const end = wanted + shown.length;
-  const [cause] = list.missing.values();
-  const isFailed = list.missing.size === layout.partitionCount;
-  const isWhole = list.isComplete && cause === undefined;
   const turn = (by: number) => () => {
     if (isBusy) return;
     setPage(page + by);
     top.current?.scrollIntoView({ block: "nearest" });
   };
   const state = () => {
-    if (isBusy) return "Loading…";
+    if (isBusy) return error === undefined ? "Loading…" : "The keys could not be listed.";
     if (shown.length > 0)
-      return `Keys ${count(wanted + 1)} to ${count(end)}${isWhole ? ` of ${count(list.count)}` : ""}`;
-    if (isFailed) return "The keys could not be listed.";
-    if (!isWhole) return "No keys were found in the partitions that could be read.";
+      return `Keys ${count(wanted + 1)} to ${count(end)}${list.isComplete ? ` of ${count(list.count)}` : ""}`;
     if (page > 0) return "The list ends before this page.";
     return prefix === "" ? "This topic has no keys." : "No keys begin with this prefix.";
   };
@@ -155,15 +149,8 @@ function Pages(props: {
   return (
     <>
       <div ref={top} />
-      {isFailed && <Failure text={messageOf(cause)} />}
-      {!isFailed && cause !== undefined && (
-        <p class="warning" role="alert">
-          This list may lack keys of{" "}
-          {namePartitions([...list.missing.keys()].sort((a, b) => a - b))}.{" "}
-          {asSentence(messageOf(cause))}
-        </p>
-      )}
-      {cause !== undefined && (
+      <Failure text={error} />
+      {error !== undefined && (
         <p>
           <button type="button" onClick={props.onRetry}>
             Try again

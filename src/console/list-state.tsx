@@ -34,16 +34,15 @@ export function ListState(props: {
 }
 
 function summaryOf(found: Found, isFiltered: boolean, follows: boolean): string {
-  const { records, hasOlder, isAtEnd, error, warning } = found;
+  const { records, hasOlder, isAtEnd, error } = found;
   const isPart = hasOlder || (!isAtEnd && !follows);
   if (records.length > 0) {
     const amount = countRecords(records.length);
-    const part = isPart || warning !== undefined ? `${amount} loaded` : amount;
+    const part = isPart || error !== undefined ? `${amount} loaded` : amount;
     if (!follows || error !== undefined) return part;
     return `${part}, ${isAtEnd ? "waiting for more" : "catching up"}`;
   }
   if (error !== undefined) return "The records could not be read.";
-  if (warning !== undefined) return "No records were found in the partitions that could be read.";
   if (!isFiltered) return isPart ? "No records at or after this position." : "No records to show.";
   return isPart
     ? `The search is incomplete. It has found nothing in ${found.searched}.`

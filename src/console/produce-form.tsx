@@ -77,11 +77,6 @@ export function ProduceForm(props: {
     const named = isByClient
       ? parsePartition(`${fields.get("partition")}`, partitionCount)
       : undefined;
-    if (isByClient && named === undefined && record.deletion && record.key.length > 0) {
-      throw new RangeError(
-        "Cannot append a tombstone without a partition, because any of them may have the key. Select one, or delete the key in the Keys tab.",
-      );
-    }
     const { firstOffset, partition, duplicate } = await appender
       .append({ ...record, erases }, named)
       .catch(explainFailure);

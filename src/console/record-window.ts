@@ -1,11 +1,13 @@
+import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { Client } from "@connectrpc/connect";
 import { EMPTY_BYTES } from "../base/bytes.ts";
-import { parsePartitionName } from "../base/partitions.ts";
-import type { ConsumeResponse, LogService } from "../gen/proglog/v1/log_service_pb.ts";
+import { formatCursor, type PartitionPosition, parseCursor } from "../base/cursor.ts";
+import { parsePartitionName, partitionName } from "../base/partitions.ts";
+import type { ConsumeRequestSchema, LogService } from "../gen/proglog/v1/log_service_pb.ts";
 import { type ConsumedRecord, ReadDirection } from "../gen/proglog/v1/record_pb.ts";
 import type { TopicService, TopicStatus } from "../gen/proglog/v1/topic_service_pb.ts";
-import { maxBigInt } from "./bigints.ts";
-import type { PartitionPlace } from "./search.ts";
+import { maxBigInt, minBigInt } from "./bigints.ts";
+import { filterOf, type Place, placeInPartition, type Source, startOf } from "./search.ts";
 import { recordContains } from "./text.ts";
 
 export interface RecordFilter {
@@ -18,59 +20,61 @@ export interface RecordFilter {
 }
 
 export type ListedRecord = ConsumedRecord & {
-  /** Undefined unless the topic is partitioned. */
-  readonly partition?: number | undefined;
   /** A follower has omitted records before this one. */
   readonly isAfterGap?: boolean;
 };
+
+/** Those of all partitions of a topic. */
+export type Statuses = readonly (TopicStatus | undefined)[];
 
 const PAGE_RECORDS = 500;
 const FOLLOWED_RECORDS = 100;
 /** When records are looked through, which costs little for each. */
 const SEARCHED_RECORDS = 10_000;
 /** The longest key of a request. A longer one is read by its beginning. */
-export const KEY_BYTES_MAX = 1_024;
+const KEY_BYTES_MAX = 1_024;
 const PAGE_BYTES = 1_000_000;
 /** Most records in memory. Then those are dropped that are furthest from where records are added. */
-export const KEPT_RECORDS = 100_000;
+const KEPT_RECORDS = 100_000;
 export const KEPT_BYTES = 64 * 1024 * 1024;
 /** A follower that is further behind skips to near the end. */
 const BEHIND_MAX = 500n;
-const SHOWN_AFTER_SKIP = 50n;
-/** Later than any append time. */
-const NEVER_US = 2n ** 63n;
+const SHOWN_AFTER_SKIP = 50;
 
-/**
- * A part of one partition in memory, that grows at both ends: offsets rise, and nothing between its ends is left out.
- * Where several windows are read together, a `share` is their number, by which each divides its pages.
- */
+const BACKWARDS = { direction: ReadDirection.NEWEST_FIRST } as const;
+
+/** The listed records of one response, oldest first, and the cursors before and after them. */
+interface Page {
+  readonly records: readonly ListedRecord[];
+  readonly from: string;
+  readonly to: string;
+  readonly bytes: number;
+}
+
+function pageOf(records: readonly ListedRecord[], from: string, to: string): Page {
+  const bytes = records.reduce((sum, record) => sum + bytesOf(record), from.length + to.length);
+  return { records, from, to, bytes };
+}
+
+/** A part of a topic or a partition in memory, that grows at both ends. The server merges the partitions. */
 export class RecordWindow {
-  readonly topic: string;
-  readonly filter: RecordFilter;
   records: readonly ListedRecord[] = [];
+  hasOlder = false;
+  isAtEnd = false;
   /** The offsets that a follower has omitted, since there were too many. One with a filter omits none. */
   skipped = 0n;
-  /** End of the topic, as last heard. */
-  highWatermark = 0n;
-  /** When the window was opened, an open transaction held back later records. */
-  wasHeldBack = false;
-  /** See `ConsumeRequest.clean_offset`. */
-  cleanOffset = 0n;
-  /** The records before the window were appended at this time or earlier. */
-  olderUs = NEVER_US;
-  /** The records after the window were appended at this time or later. */
-  newerUs = 0n;
   readonly #log: Client<typeof LogService>;
   readonly #topics: Client<typeof TopicService>;
-  /** Records below it come next, backwards; undefined: there are none. */
-  #before: bigint | undefined;
-  /** Next offset to read forwards. */
-  #after = 0n;
-  #firstOffset = 0n;
-  #bytes = 0;
-  #isAfterGap = false;
-  /** Changes when the server removes records other than the first ones. */
-  #removals: string | undefined;
+  readonly #topic: string;
+  readonly #partition: number | undefined;
+  readonly #filter: RecordFilter;
+  #pages: readonly Page[] = [];
+  /** The cursors at the two ends. */
+  #before = "";
+  #after = "";
+  #statuses: Statuses = [];
+  /** By partition. It changes when the server removes records other than the first ones. */
+  readonly #removals = new Map<number, string>();
 
   constructor(
     log: Client<typeof LogService>,
@@ -80,169 +84,177 @@ export class RecordWindow {
   ) {
     this.#log = log;
     this.#topics = topics;
-    this.topic = topic;
-    this.filter = filter;
+    this.#topic = topic;
+    this.#partition = parsePartitionName(topic)?.partition;
+    this.#filter = filter;
   }
 
-  get hasOlder(): boolean {
-    return this.#before !== undefined;
-  }
-
-  get isAtEnd(): boolean {
-    return this.#after >= this.highWatermark;
-  }
-
-  /** The range of offsets that was searched. */
+  /** The range of offsets that was searched. For several partitions, these are sums. */
   get searchedFrom(): bigint {
-    return this.#before ?? this.#firstOffset;
+    return sumOf(this.#retained(this.#before));
   }
 
   get searchedTo(): bigint {
-    return this.#after;
+    return sumOf(this.#retained(this.#after));
   }
 
-  /**
-   * Forgets all, and begins at a place. The first records are read by {@link older} and {@link newer}.
-   * @param status saves a call, unless a time has to be found among the records
-   */
-  async open(place: PartitionPlace, signal: AbortSignal, status?: TopicStatus): Promise<void> {
-    const { topic } = this;
-    const isTime = typeof place === "object" && "timeUs" in place;
-    const start = isTime
-      ? ({ case: "appendTimeUnixUs", value: place.timeUs } as const)
-      : ({ case: "lastRecords", value: 0n } as const);
-    const lastUs = status === undefined ? NEVER_US : (status.lastAppendTimeUnixUs ?? 0n);
-    const found =
-      status === undefined || (isTime && place.timeUs <= lastUs)
-        ? await this.#topics.findOffset({ topic, start }, { signal })
-        : {
-            ...status,
-            offset: status.nextOffset,
-            heldBack: false,
-            cleanOffset: status.compaction?.cleanOffset ?? 0n,
-          };
-    this.olderUs = isTime && place.timeUs < lastUs ? place.timeUs : lastUs;
-    this.newerUs = isTime ? place.timeUs : 0n;
-    this.#firstOffset = found.firstOffset;
-    this.cleanOffset = found.cleanOffset;
-    this.highWatermark = found.nextOffset;
-    this.wasHeldBack = found.heldBack;
-    const wanted =
-      place === "start"
-        ? found.firstOffset
-        : typeof place === "object" && "offset" in place
-          ? place.offset
-          : found.offset;
-    this.#after = clamp(wanted, found.firstOffset, found.nextOffset);
-    this.#before = this.#after > found.firstOffset ? this.#after : undefined;
-    this.records = [];
-    this.#bytes = 0;
-    this.skipped = 0n;
+  /** Begins at a place. The first records are read by {@link older} and {@link newer}. */
+  async open(place: Place, signal: AbortSignal): Promise<void> {
+    const start = await this.#startAt(place, signal);
+    const found = await this.#read({ ...start, ...BACKWARDS, maxRecords: 1 }, signal);
+    this.#before = this.#after = found.startCursor;
+    this.hasOlder = found.records.length > 0 || !found.atEnd;
+    this.isAtEnd = place === "end";
+  }
+
+  async #startAt(place: Place, signal: AbortSignal) {
+    if (typeof place === "object" && "cursor" in place)
+      return { cursor: formatCursor(place.cursor) };
+    if (typeof place === "string" || "timeUs" in place) return { start: startOf(place) };
+    const { cleanOffset, firstOffset, nextOffset } = await this.#topics.findOffset(
+      { topic: this.#topic, start: { case: "lastRecords", value: 0n } },
+      { signal },
+    );
+    const offset = minBigInt(maxBigInt(place.offset, firstOffset), nextOffset);
+    return { start: startOf({ offset }), cleanOffset };
   }
 
   /** Reads one page backwards. */
-  async older(signal: AbortSignal, share = 1): Promise<void> {
-    const offset = this.#before;
-    if (offset === undefined) return;
-    const page = await this.#read(offset, ReadDirection.NEWEST_FIRST, signal, share);
-    this.olderUs = page.records.at(-1)?.appendTimeUnixUs ?? this.olderUs;
-    this.#before = page.resumeOffset > this.#firstOffset ? page.resumeOffset : undefined;
-    this.#add(page.records.filter(this.#matches).reverse(), true);
+  async older(signal: AbortSignal): Promise<void> {
+    if (!this.hasOlder) return;
+    const to = this.#retained(this.#before);
+    const { atEnd, cursor, records } = await this.#read({ cursor: to, ...BACKWARDS }, signal);
+    this.#before = cursor;
+    this.hasOlder = !atEnd;
+    this.#add(pageOf(records.filter(this.#matches).reverse(), cursor, to), true);
   }
 
   /** Reads one page forwards; at the end, what was appended since. */
-  async newer(signal: AbortSignal, isFollowing = false, share = 1): Promise<void> {
-    const maySkip = isFollowing && this.filter.text === "" && this.filter.key.length === 0;
-    const max = maySkip ? FOLLOWED_RECORDS : undefined;
-    const page = await this.#read(this.#after, ReadDirection.OLDEST_FIRST, signal, share, max);
-    this.newerUs = page.records.at(-1)?.appendTimeUnixUs ?? this.newerUs;
-    this.highWatermark = page.highWatermark;
-    this.#after = page.resumeOffset;
-    if (this.#isAfterGap && page.records[0] !== undefined) {
-      Object.assign(page.records[0], { isAfterGap: true });
-      this.#isAfterGap = false;
-    }
-    this.#add(page.records.filter(this.#matches), false);
-    const behind = page.highWatermark - page.resumeOffset;
-    if (!maySkip || behind < BEHIND_MAX / BigInt(share)) return;
-    const shown = SHOWN_AFTER_SKIP / BigInt(share);
-    this.#after = page.highWatermark - shown;
-    this.skipped += behind - shown;
-    this.#isAfterGap = true;
+  async newer(signal: AbortSignal, isFollowing = false): Promise<void> {
+    const maySkip = isFollowing && this.#filter.text === "" && this.#filter.key.length === 0;
+    const from = this.#retained(this.#after);
+    const page = await this.#read(
+      { cursor: from, ...(maySkip && { maxRecords: FOLLOWED_RECORDS }) },
+      signal,
+    );
+    this.#after = page.cursor;
+    this.isAtEnd = page.atEnd;
+    this.#add(pageOf(page.records.filter(this.#matches), from, page.cursor), false);
+    if (maySkip && page.highWatermark - page.resumeOffset >= BEHIND_MAX) await this.#skip(signal);
   }
 
-  /** Drops the records that the server has removed. If the status shows an erasure or a compaction, they are read again. */
-  async prune(status: TopicStatus | undefined, signal: AbortSignal): Promise<void> {
-    if (status === undefined) return;
-    const { firstOffset, compaction, keyErasure } = status;
-    this.#firstOffset = maxBigInt(this.#firstOffset, firstOffset);
-    this.#after = maxBigInt(this.#after, firstOffset);
-    if (this.#before !== undefined && this.#before <= firstOffset) this.#before = undefined;
-    let kept = this.records.filter(({ offset }) => offset >= firstOffset);
-    const removals = `${compaction?.removedRecords} ${keyErasure?.erasedOffset} ${keyErasure?.waitingTombstones}`;
-    if (removals !== (this.#removals ?? removals)) {
-      this.cleanOffset = maxBigInt(this.cleanOffset, compaction?.cleanOffset ?? 0n);
-      kept = await this.#stillStored(kept, signal);
+  async #skip(signal: AbortSignal): Promise<void> {
+    const end = { case: "endCursor", value: this.#after } as const;
+    const request = { ...BACKWARDS, end, maxRecords: SHOWN_AFTER_SKIP };
+    const { atEnd, cursor, records, startCursor } = await this.#read(request, signal);
+    if (!atEnd) {
+      this.skipped += sumOf(cursor) - sumOf(this.#after);
+      Object.assign(records.at(-1) ?? {}, { isAfterGap: true });
     }
-    this.#removals = removals;
-    if (kept.length === this.records.length) return;
-    this.records = kept;
-    this.#bytes = kept.reduce((sum, record) => sum + bytesOf(record), 0);
+    this.#after = startCursor;
+    this.#add(pageOf(records.reverse(), cursor, startCursor), false);
   }
 
-  async #stillStored(records: readonly ListedRecord[], signal: AbortSignal) {
+  /** Reads the records from the window's end to the present end of the topic, without keeping them. */
+  async *rest(signal: AbortSignal) {
+    const { startCursor } = await this.#read({ ...BACKWARDS, maxRecords: 1 }, signal);
+    const end = { case: "endCursor", value: startCursor } as const;
+    const [from, to] = [this.searchedTo, sumOf(startCursor)];
+    for (let cursor = this.#retained(this.#after), atEnd = false; !atEnd;) {
+      const page = await this.#read({ cursor, end }, signal);
+      ({ atEnd, cursor } = page);
+      const progress = atEnd ? 1 : Number(page.resumeOffset - from) / Number(to - from || 1n);
+      yield { records: page.records.filter(this.#matches), progress };
+    }
+  }
+
+  /** The cursor from which a reader of all partitions continues after a listed record. */
+  cursorAfter(record: ListedRecord): string {
+    const page = this.#pages.find(({ records }) => records.includes(record));
+    const passed = page?.records.slice(0, page.records.indexOf(record) + 1) ?? [];
+    return moved(this.#retained(page?.from ?? this.#before), (position, partition) => {
+      const last = passed.findLast((one) => one.partition === partition);
+      if (last === undefined) return position;
+      return { offset: Number(last.offset) + 1, cleanOffset: position?.cleanOffset ?? 0 };
+    });
+  }
+
+  /** Drops the records that the server has removed. If a status shows an erasure or a compaction, they are read again. */
+  async prune(statuses: Statuses, signal: AbortSignal): Promise<void> {
+    this.#statuses = statuses;
+    const removed = new Set<ListedRecord>();
+    const listed = Map.groupBy(this.records, ({ partition = 0 }) => partition);
+    const seen = new Map<number, string>();
+    for (const [partition, status] of statuses.entries()) {
+      if (status === undefined) continue;
+      const { firstOffset, compaction, keyErasure } = status;
+      const own = listed.get(partition) ?? [];
+      const removals = `${compaction?.removedRecords} ${keyErasure?.erasedOffset} ${keyErasure?.waitingTombstones}`;
+      const isChanged = removals !== (this.#removals.get(partition) ?? removals);
+      const stored = isChanged ? await this.#stillStored(own, status, signal) : undefined;
+      for (const record of own)
+        if (record.offset < firstOffset || stored?.has(record.offset) === false)
+          removed.add(record);
+      seen.set(partition, removals);
+    }
+    for (const [partition, removals] of seen) this.#removals.set(partition, removals);
+    if (removed.size === 0) return;
+    const isKept = (record: ListedRecord) => !removed.has(record);
+    this.#list(
+      this.#pages.map(({ from, records, to }) => pageOf(records.filter(isKept), from, to)),
+    );
+  }
+
+  /** @param records of one partition @returns offsets that include those of the records that the server still has */
+  async #stillStored(records: readonly ListedRecord[], status: TopicStatus, signal: AbortSignal) {
     const stored = new Set<bigint>();
-    let readEnd = 0n;
-    for (const { offset } of records) {
+    let readEnd = status.firstOffset;
+    for (const { offset, partition } of records) {
       if (offset < readEnd) continue;
-      const page = await this.#read(offset, ReadDirection.OLDEST_FIRST, signal, 1);
+      const isNamed = partition === this.#partition || partition === undefined;
+      const request = {
+        topic: isNamed ? this.#topic : partitionName(this.#topic, partition),
+        start: startOf({ offset }),
+        cleanOffset: status.compaction?.cleanOffset ?? 0n,
+      };
+      const page = await this.#read(request, signal);
       for (const one of page.records) stored.add(one.offset);
       readEnd = page.resumeOffset;
       if (readEnd <= offset) throw new Error("The list could not be checked for erased records.");
     }
-    return records.filter(({ offset }) => stored.has(offset));
+    return stored;
   }
 
-  /** Drops the records below `from`, and those from `to` on. They can be read again. */
-  keep(from: bigint, to: bigint | undefined): void {
-    const older = this.records.findLast(({ offset }) => offset < from);
-    const newer = this.records.find(({ offset }) => to !== undefined && offset >= to);
-    if (older !== undefined)
-      [this.#before, this.olderUs] = [older.offset + 1n, older.appendTimeUnixUs];
-    if (newer !== undefined) [this.#after, this.newerUs] = [newer.offset, newer.appendTimeUnixUs];
-    this.records = this.records.filter(({ offset }) => offset >= from && offset < this.#after);
-    this.#bytes = this.records.reduce((sum, record) => sum + bytesOf(record), 0);
+  /** Moves a cursor past the removals that {@link prune} has handled, which the server would report as errors. */
+  #retained(cursor: string): string {
+    return moved(cursor, (position, at) => {
+      const status = this.#statuses[this.#partition ?? at];
+      if (position === undefined || status === undefined) return position;
+      return {
+        offset: Math.max(position.offset, Number(status.firstOffset)),
+        cleanOffset: Math.max(position.cleanOffset, Number(status.compaction?.cleanOffset ?? 0n)),
+      };
+    });
   }
 
-  async #read(
-    offset: bigint,
-    direction: ReadDirection,
-    signal: AbortSignal,
-    share: number,
-    maxRecords = PAGE_RECORDS,
-  ): Promise<ConsumeResponse> {
-    const { topic, filter } = this;
-    const { length } = filter.key;
-    const keyIsPrefix = length > KEY_BYTES_MAX || (filter.isPrefix === true && length > 0);
+  async #read(fields: MessageInitShape<typeof ConsumeRequestSchema>, signal: AbortSignal) {
+    const { isPrefix, key, text } = this.#filter;
     const request = {
-      topic,
-      key: filter.key.subarray(0, KEY_BYTES_MAX),
-      keyIsPrefix,
-      direction,
-      cleanOffset: this.cleanOffset,
-      start: { case: "offset", value: offset } as const,
-      maxRecords: Math.ceil((filter.text === "" ? maxRecords : SEARCHED_RECORDS) / share),
-      maxBytes: Math.ceil(PAGE_BYTES / share),
+      topic: this.#topic,
+      key: key.subarray(0, KEY_BYTES_MAX),
+      keyIsPrefix: key.length > KEY_BYTES_MAX || (isPrefix === true && key.length > 0),
+      maxRecords: text === "" ? PAGE_RECORDS : SEARCHED_RECORDS,
+      maxBytes: PAGE_BYTES,
+      ...fields,
     };
     const page = await this.#log.consume(request, { signal });
-    this.cleanOffset = page.cleanOffset;
-    const partition = parsePartitionName(topic)?.partition;
-    for (const record of page.records) Object.assign(record, { partition });
+    const { partition } = page;
+    if (partition !== undefined) for (const record of page.records) record.partition = partition;
     return page;
   }
 
   readonly #matches = (found: ConsumedRecord): boolean => {
-    const { key, isPrefix, text } = this.filter;
+    const { key, isPrefix, text } = this.#filter;
     const own = found.record?.key ?? EMPTY_BYTES;
     const hasKey =
       key.length <= KEY_BYTES_MAX ||
@@ -250,32 +262,56 @@ export class RecordWindow {
     return hasKey && (text === "" || recordContains(found, text));
   };
 
-  #add(added: readonly ConsumedRecord[], isOlder: boolean): void {
-    if (added.length === 0) return;
-    const records = isOlder ? [...added, ...this.records] : [...this.records, ...added];
-    for (const record of added) this.#bytes += bytesOf(record);
-    let dropped = 0;
-    const dropNext = () => records[isOlder ? records.length - 1 - dropped : dropped];
-    while (records.length - dropped > KEPT_RECORDS || this.#bytes > KEPT_BYTES) {
-      const record = dropNext();
-      if (record === undefined || records.length - dropped === 1) break;
-      this.#bytes -= bytesOf(record);
-      dropped += 1;
+  /** Adds a page at one end. To limit memory, it drops pages at the other, which can be read again. */
+  #add(page: Page, isOlder: boolean): void {
+    if (page.records.length === 0) return;
+    const kept = [page];
+    let [count, bytes] = [page.records.length, page.bytes];
+    for (const next of isOlder ? this.#pages : this.#pages.toReversed()) {
+      count += next.records.length;
+      bytes += next.bytes;
+      if (count <= KEPT_RECORDS && bytes <= KEPT_BYTES) {
+        kept.push(next);
+        continue;
+      }
+      if (isOlder) [this.#after, this.isAtEnd] = [next.from, false];
+      else [this.#before, this.hasOlder] = [next.to, true];
+      break;
     }
-    this.records = records;
-    if (dropped === 0) return;
-    if (isOlder) this.keep(0n, records[records.length - dropped]?.offset);
-    else this.keep(records[dropped]?.offset ?? 0n, undefined);
+    this.#list(isOlder ? kept : kept.reverse());
+  }
+
+  #list(pages: readonly Page[]): void {
+    this.#pages = pages;
+    this.records = pages.flatMap(({ records }) => records);
   }
 }
 
-function clamp(value: bigint, min: bigint, max: bigint): bigint {
-  if (value < min) return min;
-  return value > max ? max : value;
+type Position = PartitionPosition | undefined;
+
+function moved(text: string, move: (position: Position, at: number) => Position): string {
+  const cursor = parseCursor(text);
+  return cursor ? formatCursor({ ...cursor, positions: cursor.positions.map(move) }) : text;
+}
+
+function sumOf(cursor: string): bigint {
+  const { positions = [] } = parseCursor(cursor) ?? {};
+  return positions.reduce((sum, position) => sum + BigInt(position?.offset ?? 0), 0n);
 }
 
 export function bytesOf({ record }: ConsumedRecord): number {
   // Objects take about 200 bytes besides their content.
   const headers = record?.headers.reduce((sum, one) => sum + one.name.length + one.value.length, 0);
   return 200 + (headers ?? 0) + (record?.key.length ?? 0) + (record?.value.length ?? 0);
+}
+
+/** A window on what a list shows, and the place at which to open it. */
+export function windowOf(
+  log: Client<typeof LogService>,
+  topics: Client<typeof TopicService>,
+  { layout, search, partition }: Source,
+): [RecordWindow, Place] {
+  const topic = partition === undefined ? layout.name : partitionName(layout.name, partition);
+  const place = partition === undefined ? search.place : placeInPartition(search.place, partition);
+  return [new RecordWindow(log, topics, topic, filterOf(search)), place];
 }

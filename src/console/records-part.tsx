@@ -162,11 +162,6 @@ export function RecordsPart(props: {
       </form>
       <GrantedKeys topic={topic} part="records" />
       <Failure text={mistake ?? fault ?? found.error} />
-      {found.warning !== undefined && (
-        <p class="warning" role="alert">
-          {found.warning}
-        </p>
-      )}
       {records.length === 0 && props.children}
       <ListState
         found={found}

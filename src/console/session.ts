@@ -1,6 +1,7 @@
 import { Code, ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
 import { createConnectTransport } from "@connectrpc/connect-web";
 import { signal } from "@preact/signals";
+import { addresseeOf, SERVER_ID_HEADER } from "../base/routing-headers.ts";
 import {
   AccessService,
   Action,
@@ -18,7 +19,8 @@ import { covers } from "./grants.ts";
 /** The visitor's token is kept until this tab is closed, and sent nowhere but to this server. */
 const TOKEN = "proglog-token";
 
-const authorize: Interceptor = (next) => (request) => {
+const identify: Interceptor = (next) => (request) => {
+  request.header.set(SERVER_ID_HEADER, addresseeOf());
   const token = sessionStorage.getItem(TOKEN);
   if (token !== null) request.header.set("authorization", `Bearer ${token}`);
   return next(request);
@@ -31,7 +33,7 @@ const transport = createConnectTransport({
   baseUrl: BASE_URL,
   useBinaryFormat: true,
   defaultTimeoutMs: 15_000,
-  interceptors: [authorize],
+  interceptors: [identify],
 });
 
 export const access = createClient(AccessService, transport);
@@ -85,6 +87,10 @@ export function leave(): void {
 
 export function isRefused(thrown: unknown): boolean {
   return ConnectError.from(thrown).code === Code.Unauthenticated;
+}
+
+export function isUnavailable(thrown: unknown): boolean {
+  return ConnectError.from(thrown).code === Code.Unavailable;
 }
 
 /** Whether what was asked for no longer exists, or may no longer be seen. */

@@ -1,11 +1,8 @@
 import { useEffect, useRef } from "preact/hooks";
-import { namePartitions, partitionName } from "../base/partitions.ts";
-import type { TopicStatus } from "../gen/proglog/v1/topic_service_pb.ts";
 import { pause, useStateOf } from "./hooks.ts";
-import { MergedWindow } from "./merged-window.ts";
-import { type ListedRecord, RecordWindow } from "./record-window.ts";
-import { filterOf, placeInPartition, type Source } from "./search.ts";
-import { log, messageOf, topics } from "./session.ts";
+import { type ListedRecord, type RecordWindow, type Statuses, windowOf } from "./record-window.ts";
+import type { Place, Source } from "./search.ts";
+import { isUnavailable, log, messageOf, topics } from "./session.ts";
 import { asSentence, count } from "./text.ts";
 
 /** Interval of requests for new records. */
@@ -34,8 +31,6 @@ export interface Found {
   /** The first record at or after the offset, time or cursor of the search. */
   readonly target?: ListedRecord | undefined;
   readonly error: string | undefined;
-  /** Names the partitions whose records the list may lack. */
-  readonly warning?: string | undefined;
   /** Set for a list of several partitions. */
   readonly cursorAfter?: ((record: ListedRecord) => string) | undefined;
 }
@@ -49,8 +44,6 @@ const NOTHING: Found = {
   skipped: 0n,
   error: undefined,
 };
-
-type Statuses = readonly (TopicStatus | undefined)[];
 
 /**
  * The records that a search has found so far. The search continues as the list is scrolled.
@@ -69,8 +62,8 @@ export function useRecords(source: Source, follows: boolean, statuses?: Statuses
       older: isFromEnd ? ROWS_WANTED : 0,
       newer: isFromEnd ? 0 : ROWS_WANTED,
     });
-    const window = windowOf(source);
-    void read(window, source, wanted.current, stop.signal, (target, error) => {
+    const [window, place] = windowOf(log, topics, source);
+    void read(window, place, source, wanted.current, stop.signal, (target, error) => {
       const { older, newer } = wanted.current;
       const { records, hasOlder, isAtEnd, skipped } = window;
       setFound({
@@ -81,7 +74,7 @@ export function useRecords(source: Source, follows: boolean, statuses?: Statuses
         target,
         error,
         isBusy: error === undefined && ((older > 0 && hasOlder) || (newer > 0 && !isAtEnd)),
-        ...detailsOf(window),
+        ...detailsOf(window, source),
       });
     });
     return () => stop.abort();
@@ -99,27 +92,16 @@ export function useRecords(source: Source, follows: boolean, statuses?: Statuses
   return { found, want, stop };
 }
 
-function windowOf({ layout, search, partition }: Source): RecordWindow | MergedWindow {
-  const topic = layout.name;
-  const filter = filterOf(search);
-  if (partition !== undefined) {
-    return new RecordWindow(log, topics, partitionName(topic, partition), filter);
-  }
-  return layout.partitionCount === 1
-    ? new RecordWindow(log, topics, topic, filter)
-    : new MergedWindow(log, topics, layout, filter);
+function isMerged({ layout, partition }: Source): boolean {
+  return layout.partitionCount > 1 && partition === undefined;
 }
 
-function detailsOf(window: RecordWindow | MergedWindow) {
-  if (window instanceof RecordWindow) {
-    return { searched: `offsets ${count(window.searchedFrom)} to ${count(window.searchedTo)}` };
-  }
-  const { missing } = window;
-  const which = namePartitions(missing.map(({ partition }) => partition));
+function detailsOf(window: RecordWindow, source: Source) {
+  const { searchedFrom, searchedTo } = window;
+  if (!isMerged(source))
+    return { searched: `offsets ${count(searchedFrom)} to ${count(searchedTo)}` };
   return {
-    searched: `${count(window.searchedCount)} offsets`,
-    warning:
-      missing[0] && `This list may lack records of ${which}. ${asSentence(missing[0].error)}`,
+    searched: `${count(searchedTo - searchedFrom)} offsets`,
     cursorAfter: (record: ListedRecord) => window.cursorAfter(record),
   };
 }
@@ -134,31 +116,27 @@ interface Wanted {
 }
 
 async function read(
-  window: RecordWindow | MergedWindow,
-  { search, layout, partition }: Source,
+  window: RecordWindow,
+  place: Place,
+  source: Source,
   wanted: Wanted,
   stop: AbortSignal,
   show: (target: ListedRecord | undefined, error?: string) => void,
 ): Promise<void> {
-  const isMerged = window instanceof MergedWindow;
-  const leastMs = isMerged ? layout.partitionCount * LOOK_PARTITION_MS : 0;
-  const open = () =>
-    isMerged
-      ? window.open(search.place, stop)
-      : window.open(placeInPartition(search.place, partition ?? 0), stop);
+  const leastMs = isMerged(source) ? source.layout.partitionCount * LOOK_PARTITION_MS : 0;
   let target: ListedRecord | undefined;
   let pruned: { statuses?: Statuses; nextMs: number } = { nextMs: 0 };
   const prune = async () => {
     const { statuses } = wanted;
     const startMs = Date.now();
     if (statuses === undefined || statuses === pruned.statuses || startMs < pruned.nextMs) return;
-    await (isMerged ? window.prune(statuses, stop) : window.prune(statuses[partition ?? 0], stop));
+    await window.prune(statuses, stop);
     pruned = { statuses, nextMs: startMs + PRUNE_PAUSE_FACTOR * (Date.now() - startMs) };
   };
   for (let isOpen = false; !stop.aborted;) {
     let restMs = LOOK_MS;
     try {
-      if (!isOpen) await open();
+      if (!isOpen) await window.open(place, stop);
       isOpen = true;
       await prune();
       const before = window.records.length;
@@ -168,19 +146,19 @@ async function read(
         restMs = 0;
       } else if (wanted.follows || (wanted.newer > 0 && !window.isAtEnd)) {
         await window.newer(stop, wanted.follows);
-        if (typeof search.place === "object") target ??= window.records[before];
+        if (typeof place === "object") target ??= window.records[before];
         wanted.newer -= window.records.length - before;
         const isBusy = window.records.length - before > BUSY_RECORDS;
         restMs = !window.isAtEnd && !wanted.follows ? 0 : isBusy ? BUSY_LOOK_MS : LOOK_MS;
-      } else if (isMerged && window.missing.length > 0) {
-        show(target);
-        await window.retry(stop);
-        restMs = RETRY_MS;
       }
       if (!stop.aborted) show(target);
     } catch (thrown) {
       if (stop.aborted) return;
-      show(target, messageOf(thrown));
+      const advice =
+        isMerged(source) && isUnavailable(thrown)
+          ? " To read one partition, enter its number."
+          : "";
+      show(target, advice === "" ? messageOf(thrown) : asSentence(messageOf(thrown)) + advice);
       restMs = RETRY_MS;
     }
     if (restMs === 0) continue;

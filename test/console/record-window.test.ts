@@ -1,8 +1,15 @@
+// @tiers fast ci
+
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import { statusesIn } from "../../src/client-core/removals.ts";
 import { RecordWindow } from "../../src/console/record-window.ts";
-import type { PartitionPlace as Place } from "../../src/console/search.ts";
+import { type Place, parsePlace, partitionOfSearch } from "../../src/console/search.ts";
+import { layoutOf } from "../../src/console/topic-state.ts";
+import { Partitioning } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { clientsOf, startApi } from "../support/in-process/api.ts";
+import { startNodeApi } from "../support/in-process/node-api.ts";
+import { fromTier } from "../support/tier.ts";
 
 const utf8 = (text: string) => new TextEncoder().encode(text);
 const signal = new AbortController().signal;
@@ -113,4 +120,74 @@ test("the follower of a key omits none of its records", async (t) => {
   do await window.newer(signal, true);
   while (!window.isAtEnd);
   assert.deepEqual([offsets(window), window.skipped], [range(11, 2_010, 2), 0n]);
+});
+
+/** A topic with four partitions, whose records have the values 0, 1, 2 and so on in the order of their append times. */
+async function partitionedOf(t: TestContext, count: number, valueBytes = 0) {
+  const { log, topics } = clientsOf((await startNodeApi(t)).port);
+  const settings = { partitions: 4, partitioning: Partitioning.CLIENT };
+  const { topic } = await topics.createTopic({ topic: "t", settings });
+  const size = valueBytes === 0 ? 100 : 1;
+  for (const from of range(0, count, size)) {
+    const records = range(from, from + size).map((at) => ({
+      value: utf8(`${at}`.padEnd(valueBytes)),
+    }));
+    await log.produce({ topic: `t~${(from / size) % 4}`, records });
+  }
+  const open = async (place: Place) => {
+    const window = new RecordWindow(log, topics, "t", { key: utf8(""), text: "" });
+    await window.open(place, signal);
+    return window;
+  };
+  return { open, topics, layout: layoutOf(topic ?? assert.fail()) };
+}
+
+const values = ({ records }: RecordWindow) =>
+  records.map(({ record }) => Number(new TextDecoder().decode(record?.value.subarray(0, 9))));
+
+test("a list of all partitions resumes at the cursor of a record, which no other topic accepts", async (t) => {
+  const { layout, open } = await partitionedOf(t, 1_200);
+  const first = await open("end");
+  while (first.hasOlder) await first.older(signal);
+  assert.deepEqual(values(first), range(0, 1_200));
+  const place = parsePlace(first.cursorAfter(first.records[849] ?? assert.fail()));
+  const second = await open(place);
+  while (!second.isAtEnd) await second.newer(signal);
+  assert.deepEqual(values(second), range(850, 1_200));
+  while (second.hasOlder) await second.older(signal);
+  assert.deepEqual(values(second), range(0, 1_200));
+  const search = { key: "", text: "", partition: "", place };
+  assert.equal(partitionOfSearch(search, layout), undefined);
+  assert.throws(() => partitionOfSearch(search, { ...layout, id: 99_999n }), /another topic/);
+});
+
+test("a list of all partitions continues after a trim beyond its end", async (t) => {
+  const { open, topics } = await partitionedOf(t, 1_200);
+  const window = await open("start");
+  await window.newer(signal);
+  await topics.trimTopic({ topic: "t~1", beforeOffset: 300n });
+  await window.prune(statusesIn(await topics.getTopic({ topic: "t" })), signal);
+  while (!window.isAtEnd) await window.newer(signal);
+  const kept = range(0, 1_200).filter((value) => Math.floor(value / 100) % 4 !== 1);
+  assert.deepEqual(values(window), kept);
+});
+
+test("records that were dropped to save memory are read again", fromTier("ci"), async (t) => {
+  const { open } = await partitionedOf(t, 80, 900_000);
+  const window = await open("end");
+  while (window.hasOlder) await window.older(signal);
+  assert.deepEqual(values(window), range(0, 74));
+  while (!window.isAtEnd) await window.newer(signal);
+  assert.deepEqual(values(window), range(6, 80));
+});
+
+test("a key selects its partition only if the topic is partitioned by key", () => {
+  const layout = { name: "t", id: 7n, partitionCount: 4, isByKey: true };
+  const search = { key: "a", text: "", partition: "", place: "end" } as const;
+  assert.equal(partitionOfSearch(search, layout), 0);
+  assert.equal(partitionOfSearch(search, { ...layout, isByKey: false }), undefined);
+  assert.throws(
+    () => partitionOfSearch({ ...search, partition: "4" }, layout),
+    /partitions 0 to 3/,
+  );
 });

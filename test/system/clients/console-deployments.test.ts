@@ -69,18 +69,22 @@ test("a cluster that loses its servers is shown as incomplete, and then as old",
       await page.goto(`${server.url}/#/${place}`);
       return page;
     };
-    await t.test("a partition that is down is named, and fails an export", async () => {
-      await lost.kill();
-      const [records, keys] = [await open("topics/single"), await open("topics/single/keys")];
-      await records.getByText("This list may lack records of partition 1.").waitFor();
-      await records.getByText("2 records loaded").waitFor();
-      await button(records, "Export…").click();
-      await button(records, "Export").click();
-      await keys.getByText("This list may lack keys of partition 1.").waitFor();
-      await keys.getByText("Keys 1 to 2", { exact: true }).waitFor();
-      await records.getByText("Nothing was saved.").waitFor();
-      await Promise.all([records.close(), keys.close()]);
-    });
+    await t.test(
+      "a partition that is down is named, fails the lists and an export, and leaves the others readable",
+      async () => {
+        await lost.kill();
+        const [records, keys] = [await open("topics/single"), await open("topics/single/keys")];
+        await records.getByText(/single~1.*To read one partition/).waitFor();
+        await records.getByText("The records could not be read.").waitFor();
+        await button(records, "Export…").click();
+        await button(records, "Export").click();
+        await keys.getByRole("alert").getByText("single~1").waitFor();
+        await records.getByText("Nothing was saved.").waitFor();
+        await keys.goto(`${server.url}/#/topics/single/records?partition=2`);
+        await keys.getByRole("option").filter({ hasText: "key-2" }).waitFor();
+        await Promise.all([records.close(), keys.close()]);
+      },
+    );
 
     await t.test(
       "a change of settings that misses a partition is not reported as saved",

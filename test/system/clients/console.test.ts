@@ -758,10 +758,6 @@ describe("the console", () => {
     Object.assign(response.partitions[37] ?? {}, { status: undefined, error: "It has no leader" });
     await respond(GetTopicResponseSchema, response);
     await visit(`#/topics/${WIDE}`);
-    await page
-      .getByRole("alert")
-      .getByText("lack records of partition 37. It has no leader.")
-      .waitFor();
     await page.getByText("Recordsat least 1").waitFor();
     await page.getByRole("link", { name: "Partitions" }).click();
     assert.equal(await page.getByRole("row").nth(1).textContent(), "37Unknown. It has no leader");
@@ -1372,7 +1368,7 @@ describe("the console", () => {
     await log.produce({ topic: "people~2", records: [recordOf("ann")] });
 
     await visit("#/topics/people/keys");
-    await page.getByText("Keys 1 to 3 of 3").waitFor();
+    await page.getByText("Keys 1 to 2 of 2").waitFor();
     const row = page.getByRole("row").filter({ has: keyLink("ann") });
     await row.getByRole("button", { name: "Delete…" }).first().click();
     await examine("delete-key");
@@ -1380,19 +1376,27 @@ describe("the console", () => {
     await page.getByText("The key was deleted.").waitFor();
     await page.getByText("Keys 1 to 1 of 1").waitFor();
     assert.deepEqual(await page.getByRole("rowheader").allTextContents(), ["anna"]);
+
+    for (const topic of ["people~1", "people~2"])
+      await log.produce({ topic, records: [recordOf("anna")] });
+    await visit("#/topics/people/records?key=anna");
+    await button("Append…").click();
+    await page.getByRole("dialog").getByLabel("Tombstone").check();
+    await dialogButton("Append").click();
+    await page.getByText(/^Appended at offset/).waitFor();
+    for (const topic of ["people~0", "people~1", "people~2"])
+      assert.deepEqual((await log.listKeys({ topic })).records, []);
     await visit("");
     await topics.deleteTopic({ topic: "people" });
   });
 
-  test("a partition whose keys cannot be listed is named", async () => {
+  test("keys that cannot be listed are not shown as missing", async () => {
     await page.route("**/ListKeys", (route) =>
-      route.request().postDataBuffer()?.includes("chat~1")
-        ? route.fulfill({ status: 400, json: { code: "unavailable", message: "No leader" } })
-        : route.continue(),
+      route.fulfill({ status: 400, json: { code: "unavailable", message: "No leader" } }),
     );
     await visit("#/topics/chat/keys?prefix=cy");
-    await page.getByText("This list may lack keys of partition 1. No leader.").waitFor();
-    await page.getByText("No keys were found in the partitions that could be read.").waitFor();
+    await page.getByRole("alert").getByText("No leader").waitFor();
+    await page.getByText("The keys could not be listed.").waitFor();
     await page.unrouteAll();
     await button("Try again").click();
     await page.getByText("No keys begin with this prefix.").waitFor();
