@@ -13,9 +13,8 @@ function connect() {
   return createClient(LogService, createGrpcWebTransport({ baseUrl: settings.server.value }));
 }
 
-function show(offset, value) {
+function show(value) {
   const item = document.createElement("li");
-  item.value = Number(offset);
   item.textContent = new TextDecoder().decode(value);
   list.prepend(item);
 }
@@ -30,9 +29,10 @@ settings.addEventListener("submit", (event) => {
   tail(connect(), topic, {
     [settings.isPrefix.checked ? "keyPrefix" : "key"]: settings.key.value,
     signal: tailing.signal,
-    onMessage(records, position) {
-      for (const { offset, record } of records) show(offset, record.value);
-      status.textContent = `Tailing ${topic}, at offset ${position.offset}`;
+    onMessage(records, _cursor, isNewList) {
+      if (isNewList) list.replaceChildren();
+      for (const { record } of records) show(record.value);
+      status.textContent = `Tailing ${topic}`;
     },
     onError(error) {
       status.textContent = `${error.rawMessage}. Trying again.`;
@@ -47,8 +47,8 @@ document.querySelector("#produce").addEventListener("submit", async (event) => {
   const input = event.target.value;
   const records = [{ key: encode(settings.key.value), value: encode(input.value) }];
   try {
-    const { firstOffset } = await connect().produce({ topic: settings.topic.value, records });
-    status.textContent = `Produced offset ${firstOffset}`;
+    await connect().produce({ topic: settings.topic.value, records });
+    status.textContent = "Produced the record";
     input.value = "";
   } catch (thrown) {
     status.textContent = ConnectError.from(thrown).rawMessage;

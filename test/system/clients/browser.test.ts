@@ -71,7 +71,7 @@ test("Chromium", async (t) => {
     const example = await serveExample(t, EXAMPLE_DIR);
     for (const file of ["index.html", "fetch.html"]) {
       await t.test(
-        `the example ${file} produces, tails, and goes on when the server was silent and killed`,
+        `the example ${file} produces, tails a partitioned topic, and goes on when the server was silent and killed`,
         (t) => tryExample(t, browser, `${example.origin}/${file}`, example.flags),
       );
     }
@@ -112,7 +112,9 @@ async function tryExample(
   t.after(() => page.close());
   await page.clock.install();
   await page.goto(url);
+  await running.clients().topics.createTopic({ topic: "wide", settings: { partitions: 8 } });
   await page.getByLabel("Server").fill(`http://${running.address}`);
+  await page.getByLabel("Topic").fill("wide");
   await page.getByRole("button", { name: "Tail" }).click();
   const produce = async (value: string): Promise<void> => {
     await page.getByLabel("Record").fill(value);
@@ -125,11 +127,11 @@ async function tryExample(
   await page.clock.fastForward("00:08");
   await page.getByRole("status").filter({ hasText: "no heartbeats. Trying again" }).waitFor();
   running.signal("SIGCONT");
-  await page.getByRole("status").filter({ hasText: "at offset 2" }).waitFor();
+  await page.getByRole("status").filter({ hasText: "Tailing wide" }).waitFor();
   await running.kill();
   await page.getByRole("status").filter({ hasText: "Trying again" }).waitFor();
   running = await ServerProcess.start(dir, { flags });
-  await page.getByRole("status").filter({ hasText: "at offset 2" }).waitFor();
+  await page.getByRole("status").filter({ hasText: "Tailing wide" }).waitFor();
   await produce("after the restart");
   const seen = await page.getByRole("listitem").allTextContents();
   assert.deepEqual(seen, ["after the restart", "<b>text, not HTML</b>", "zürich 一"]);

@@ -80,7 +80,7 @@ test("the documented React page survives failures behind Vite's proxy, and hidde
 
   const root = join(project.dir, "react");
   await generateExampleClient(root);
-  const document = readFileSync("docs/reference/client-protocol.md", "utf8");
+  const document = readFileSync("examples/browser/README.md", "utf8");
   for (const [, name = "", text = ""] of document.matchAll(/^```jsx? file=(\S+)\n(.*?)^```$/gms))
     writeFileSync(join(root, name), text.replace("127.0.0.1:8400", running.address));
   const html = '<div id="root"></div><script type="module" src="./main.jsx"></script>';

@@ -117,7 +117,7 @@ async function checkExamples(t: TestContext, page: Session): Promise<void> {
       await site.kill();
       await page.find(withRole("status", "Trying again"));
       await site.start();
-      await page.find(withRole("status", "at offset 1"));
+      await page.find(withRole("status", "Tailing default"));
       await produce("after the restart");
       assert.deepEqual(
         await page.evaluate("[...document.querySelectorAll('li')].map((li) => li.textContent)"),
