@@ -107,7 +107,7 @@ export interface PartitionRule {
 
 /** Methods whose sample request is routed by its key, is sent to all partitions, or concerns the catalogue. */
 const ACCEPT_TOPIC =
-  /\/(?:Produce|ProduceStream|Commit|ListTransactions|Consume|GetLatest|ListKeys|GetSchema|CreateTicket|AddPartitions|DeleteKeys|EraseDeletedKeys|(?:Create|Get|Update|Delete)(?:Topic|Group)|ListGroups|\w+Schedules?|\w+Kafka\w+|MoveGroup|Receive|Settle|FindReadyPartitions|ListAside|ListRetrying|ListQueued|ListRunning|ListBlocking|ListDelayed|RetryAside|BeginRestore|ListReplicas|GetLoadHistory)$/;
+  /\/(?:Produce|ProduceStream|Commit|ListTransactions|Consume|ConsumeStream|Follow|GetLatest|ListKeys|GetSchema|CreateTicket|AddPartitions|DeleteKeys|EraseDeletedKeys|(?:Create|Get|Update|Delete)(?:Topic|Group)|ListGroups|\w+Schedules?|\w+Kafka\w+|MoveGroup|Receive|Settle|FindReadyPartitions|ListAside|ListRetrying|ListQueued|ListRunning|ListBlocking|ListDelayed|RetryAside|BeginRestore|ListReplicas|GetLoadHistory)$/;
 
 const REFUSE_PARTITION: readonly (readonly [RegExp, string])[] = [
   [/\/(?:CreateTopic|BeginRestore)$/, "TOPIC_NAME_INVALID"],
