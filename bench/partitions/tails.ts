@@ -15,6 +15,9 @@ import { callOf, envelopeOf, produce } from "./raw-calls.ts";
 
 const PARTITION_COUNTS = [64, 1_024];
 const VALUE = new Uint8Array(100);
+/** A record has at least this size in a response. */
+const RECORD_BYTES_MIN = VALUE.length + 15;
+const WINDOW_BYTES = 2 ** 26;
 const BACKLOG_BATCHES = 40_960;
 const BACKLOG_BATCH_RECORDS = 100;
 const IN_FLIGHT = 32;
@@ -53,7 +56,9 @@ export async function measureTails(bench: Bench, options: LoadOptions): Promise<
       const recordCount = BACKLOG_BATCHES * BACKLOG_BATCH_RECORDS;
       const targetCount = (await readCountOf(server)) + recordCount;
       const cpuSeconds = await cpuOf(server, async () => {
-        using _tails = openTails(server, names, false);
+        using tails = openTails(server, names, false);
+        // The metrics are too expensive to poll during the whole measurement.
+        while (tails.byteCount() < recordCount * RECORD_BYTES_MIN) await sleep(POLL_MS);
         const isRead = async () => (await readCountOf(server)) >= targetCount;
         await secondsUntil("the backlog is read", isRead, POLL_MS);
       });
@@ -105,20 +110,32 @@ async function fill(session: ClientHttp2Session, batches: readonly Buffer[]): Pr
 function openTails({ address }: Server, names: readonly string[], isFromEnd: boolean) {
   const sessions: ClientHttp2Session[] = [];
   const start = isFromEnd ? ({ case: "lastRecords", value: 0n } as const) : { case: undefined };
+  let byteCount = 0;
   const firsts = names.map((topic, at) => {
     const number = Math.floor(at / STREAMS_PER_CONNECTION);
-    sessions[number] ??= connect(`http://${address}`, { maxSessionMemory: 1_000 });
+    sessions[number] ??= connectWide(address);
     const request = create(ConsumeStreamRequestSchema, { topic, start });
     const stream = callOf(sessions[number], "ConsumeStream");
     stream.end(envelopeOf(toBinary(ConsumeStreamRequestSchema, request)));
-    return new Promise((resolve) => stream.on("data", resolve));
+    stream.on("data", ({ length }: Buffer) => {
+      byteCount += length;
+    });
+    return new Promise((resolve) => stream.once("data", resolve));
   });
   return {
     begun: Promise.all(firsts),
+    byteCount: () => byteCount,
     [Symbol.dispose]() {
       for (const session of sessions) session.destroy();
     },
   };
+}
+
+/** With the default windows, the server would end the streams as too slow. */
+function connectWide(address: string): ClientHttp2Session {
+  const settings = { initialWindowSize: WINDOW_BYTES, maxFrameSize: 2 ** 20 };
+  const session = connect(`http://${address}`, { maxSessionMemory: 1_000, settings });
+  return session.once("connect", () => session.setLocalWindowSize(WINDOW_BYTES));
 }
 
 async function readCountOf(server: Server): Promise<number> {

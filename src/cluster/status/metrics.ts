@@ -118,7 +118,7 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
   proglog_log_size_bytes: gauge("Total size of all topic files on this server.", ({ topics }) =>
     sumOf(topics, ({ machine }) => machine.status.diskBytes),
   ),
-  proglog_tails: gauge("Client streams that are tailing a topic on this server.", ({ topics }) =>
+  proglog_tails: gauge("Client streams that are tailing a topic on this server, counted once for each partition.", ({ topics }) =>
     sumOf(topics, ({ handle }) => handle.usage.tails.size),
   ),
   proglog_tail_lag_records: gauge(
@@ -482,7 +482,7 @@ const TOPICS = labelled<LocalReplica>(["topic"], {
     ({ machine }) => machine.state.delays.removedCount,
   ),
   proglog_topic_tails: gauge(
-    "Client streams that are tailing the topic on this server.",
+    "Client streams that are tailing the topic on this server, counted once for each partition.",
     ({ handle }) => handle.usage.tails.size,
   ),
   proglog_topic_tail_lag_records: largest(
