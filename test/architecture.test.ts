@@ -382,6 +382,9 @@ const UNFILTERED_READERS = {
   "topics/delivery/releaser.ts": "A delayed record can become due behind an open transaction.",
   "topics/jobs/erased-jobs.ts":
     "A job can follow an open transaction. It only tests whether a record exists.",
+  "topics/key-versions.ts": "A key's version can follow an open transaction. It returns no record.",
+  "cluster/transactions/key-calls.ts":
+    "It finds the time of a committed record, and returns no record.",
   "topics/erasure/key-eraser.ts": "It rewrites files, which also have aborted records.",
   "topics/delivery/job-locator.ts":
     "A job can follow an open transaction. It returns only committed records.",

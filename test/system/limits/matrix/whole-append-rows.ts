@@ -68,7 +68,12 @@ export const WHOLE_APPEND_ROWS: readonly Row[] = [
       const { keys: expectedKeys, topic } = await expectation(scene);
       return { topic, expectedKeys, ...manyRecords(scene) };
     },
-    { variant: "that expects keys in all partitions", count: 6 },
+    // The requests have the same record IDs, so one may find those of another's open transaction.
+    {
+      variant: "that expects keys in all partitions",
+      count: 6,
+      expected: /^(ok|TRANSACTION_PENDING)$/,
+    },
   ),
   rpc(
     TransactionService.method.commit,

@@ -42,7 +42,6 @@ const LAZY_MODULES = [
     "read/read-page",
     "groups/group",
     "keys/keys",
-    "keys/partitioned-keys",
     "values/schema",
     "transactions/run",
   ].map((name) => `npm/gen/sdk/${name}.js`),

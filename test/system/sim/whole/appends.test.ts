@@ -370,13 +370,30 @@ test("a deletion that fails says whether it has deleted the key anywhere", () =>
     );
     assert.ok(up && down);
     const led = PARTITIONS.filter((partition) => leads(up, partition));
-    down.kill();
-    await world.sleep(10_000);
     const near = clientsAt(world, up.address).log;
+    for (const partition of PARTITIONS)
+      await log.produce({ topic: `users~${partition}`, records: [record("bob")] });
+    // This server still finds the key, but cannot append its copies.
+    const release = down.disk.hold({ op: "write" });
+    const partial = {
+      topic: `users~${hashOf("ann")}`,
+      records: [tombstone("bob")],
+      copyTombstones: true,
+    };
+    await assert.rejects(near.produce(partial), (thrown) => {
+      const { message, metadata } = failureOf(thrown);
+      return metadata["outcome"] === "unknown" && /deleted in some partitions/.test(message);
+    });
+    down.kill();
+    release();
+    await world.sleep(10_000);
     const { outcome, reason } = await failure(
       near.produce({ topic: "users", records: [tombstone("ann")] }),
     );
     assert.deepEqual([reason, outcome], ["NO_QUORUM", "none"]);
     for (const partition of led)
-      assert.equal((await near.consume({ topic: `users~${partition}` })).records.length, 1);
+      assert.equal(
+        (await near.consume({ topic: `users~${partition}`, key: bytes("ann") })).records.length,
+        1,
+      );
   }));
