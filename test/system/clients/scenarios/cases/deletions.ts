@@ -122,7 +122,7 @@ export const DELETIONS: readonly Scenario[] = [
     ],
   },
   {
-    name: "the tombstone of a caller that cannot read reaches all partitions",
+    name: "the tombstone of a caller that cannot read reaches the partitions that have its key",
     topic: BY_CLIENT,
     steps: [
       elsewhere("a"),
@@ -132,7 +132,7 @@ export const DELETIONS: readonly Scenario[] = [
       },
       { op: "connect", client: "writer", token: "$writer.secret" },
       { op: "append", client: "writer", record: tombstone("a") },
-      { op: "read", key: "a", values: ["", "", ""] },
+      { op: "read", key: "a", values: ["", ""] },
     ],
   },
   {
