@@ -32,7 +32,7 @@ import { type CallFailure, isStale } from "./servers.ts";
 import type { EncodedField } from "./wire.ts";
 import { encodeDuration } from "./wire.ts";
 
-/** ConsumeStream with its messages in their encoding: over gRPC for the command line, by `fetch` for applications. */
+/** ConsumeStream with its messages in their encoding. */
 export interface ReadCalls {
   /** True: it ends a stream that falls silent, which then needs no heartbeats. */
   readonly watchesSilence?: boolean;

@@ -173,8 +173,16 @@ export class HttpClient implements HttpCalls {
   async #dial(address: string, windowBytes: number, caller: Abortable): Promise<ClientConnection> {
     this.#dialCount += 1;
     const tls = this.#tls();
-    const waiting = { timeoutMs: this.#limits.dialTimeoutMs, clock: this.#clock, caller };
-    const socket = await dial({ address, attempt: this.#dialCount, tls, ...waiting });
+    const { dialTimeoutMs, lastDialExtraMs } = this.#limits;
+    const waiting = { timeoutMs: dialTimeoutMs + lastDialExtraMs, clock: this.#clock, caller };
+    const attempt = this.#dialCount;
+    const socket = await dial({
+      address,
+      attempt,
+      tls,
+      ...waiting,
+      earlierTimeoutMs: dialTimeoutMs,
+    });
     const scheme = tls === undefined ? "http" : "https";
     const connection = new ClientConnection(socket, address, scheme, windowBytes, this.#clock);
     this.#certificates.set(connection, tls?.cert);
@@ -248,6 +256,8 @@ interface DialOptions {
   readonly tls: ClientTls | undefined;
   /** For each endpoint of the address. */
   readonly timeoutMs: number;
+  /** Replaces it for all endpoints but the last one. */
+  readonly earlierTimeoutMs?: number;
   readonly clock: Clock;
   /** The wait ends when it gives up. */
   readonly caller: Abortable;
@@ -258,7 +268,7 @@ const SERVICE = /^_[^.:]+\._[^.:]+\.[^:]+$/;
 
 /** Connects to the first endpoint that answers. @throws the platform's last error; the caller's reason */
 export async function dial(options: DialOptions): Promise<Socket> {
-  const { address, attempt, caller, tls } = options;
+  const { address, attempt, caller, tls, earlierTimeoutMs = options.timeoutMs } = options;
   const endpoints = await resolveAddress(address);
   let failure: unknown = withCode("ENOTFOUND", `"${address}" does not resolve to any address`);
   for (const step of endpoints.keys()) {
@@ -266,7 +276,8 @@ export async function dial(options: DialOptions): Promise<Socket> {
     if (endpoint === undefined || caller.reason !== undefined) break;
     try {
       const socket = open(endpoint, tls);
-      await whenOpen(socket, options, (settle) => {
+      const timeoutMs = step < endpoints.length - 1 ? earlierTimeoutMs : options.timeoutMs;
+      await whenOpen(socket, { ...options, timeoutMs }, (settle) => {
         socket.on("error", settle);
         socket.on("close", () =>
           settle(withCode("ECONNRESET", "The connection was closed immediately")),

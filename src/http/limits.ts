@@ -96,6 +96,8 @@ export const HTTP_CLIENT_LIMITS = {
   windowBytes: 128 * KIB,
   /** To connect, for each endpoint of an address, and again until HTTP/2 has begun. */
   dialTimeoutMs: 2_000,
+  /** Is added to that for the waits after which no other endpoint is tried. */
+  lastDialExtraMs: 0,
   /** How often a connection with calls gets a PING. */
   pingIntervalMs: 500,
   /** How long it may take to answer. */

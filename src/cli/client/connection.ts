@@ -17,8 +17,8 @@ import { CommandCalls } from "./transport.ts";
 const LIMITS: Partial<HttpClientLimits> = {
   // A smaller window would limit the rate of a distant server.
   windowBytes: 8 * MIB,
-  // Calls have their own time limits, so this one only moves on to the next address of a host.
-  dialTimeoutMs: 10_000,
+  // A busy server gets the default of --timeout to accept a connection.
+  lastDialExtraMs: 30_000,
   pingIntervalMs: 30_000,
   pingTimeoutMs: 10_000,
   mayHaveProxy: true,

@@ -64,6 +64,9 @@ export function toConnectError(error: LogError): ConnectError {
 
 /** Names the cause of a connection that could not be made or was lost. @param mayBeDone a server may have seen the call */
 export function connectionError(cause: unknown, mayBeDone: boolean): LogError {
+  // No header can hold one of the values, such as the token.
+  if (cause instanceof TypeError)
+    return new LogError(cause.message, { code: "invalid_argument", cause });
   const refusal = messageIn(cause, TLS_REFUSALS);
   if (refusal !== undefined) return new LogError(refusal, { code: "unauthenticated", cause });
   const message = messageIn(cause, CONNECTION_FAULTS) ?? messageOf(cause);

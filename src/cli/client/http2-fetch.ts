@@ -5,6 +5,7 @@ import type { HttpCall, HttpCalls } from "../../http/client.ts";
 import type { HttpHeaders } from "../../http/stream.ts";
 import { LogError } from "../../sdk/log-error.ts";
 import type { Answer, PostInit } from "../../sdk/transport/fetch-calls.ts";
+import { HEALTH_PATH } from "../../sdk/transport/health-checks.ts";
 import { BufferedAnswer } from "../../sdk/transport/node-http2.ts";
 import { connectionError } from "./failure.ts";
 
@@ -76,8 +77,8 @@ export async function fetchOn(
     },
   });
   onAbort(signal, () => {
-    // The call has timed out, or its server has failed a check. After lost packets, a connection stalls for longer than that.
-    if (signal.reason instanceof LogError) call.retireConnection?.();
+    // A call or a probe was given up. After lost packets, a connection stays stalled for longer than its server.
+    if (signal.reason instanceof LogError || pathname === HEALTH_PATH) call.retireConnection?.();
     cancel(signal.reason);
   });
   if (body.length > 0) call.write(body);

@@ -42,6 +42,7 @@ test("a token goes to another machine in plain text only if its address begins w
     return [...context.urls];
   };
   await assert.rejects(urlsOf("log.test:1"), /does not use TLS.* http:\/\/HOST:PORT/);
+  await assert.rejects(urlsOf("localhost:1", "☃"), { exitCode: 1, message: /invalid characters/ });
   assert.deepEqual(await urlsOf("log.test:1", ""), ["http://log.test:1"]);
   assert.deepEqual(await urlsOf("http://a.test:1,b.test:1"), [
     "http://a.test:1",
