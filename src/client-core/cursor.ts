@@ -1,8 +1,6 @@
 /** Keeps the cursor of a reader current. */
 import { type Cursor, formatCursor } from "../base/cursor.ts";
 
-export { type Cursor, formatCursor, type PartitionPosition, parseCursor } from "../base/cursor.ts";
-
 /**
  * Extends a cursor by the partitions that have been added to its topic (ADR 57).
  * @param metadata of the error with which a server has refused the cursor's ID
