@@ -110,10 +110,12 @@ test("a grant covers the partitions of exactly the topics that it names", async 
       const log = cluster.client(LogService, secret, server);
       for (const name of [topic, ...others]) {
         const isCovered = covered.includes(name);
-        const read = log.consume({ topic: `${name}~1` });
-        await (isCovered ? read : failsWith(read, "ACCESS_DENIED"));
+        for (const address of [`${name}~1`, name]) {
+          const read = log.consume({ topic: address });
+          await (isCovered ? read : failsWith(read, "ACCESS_DENIED"));
+        }
         const reason = isCovered ? "PARTITION_REQUIRED" : "ACCESS_DENIED";
-        const metadata = await failsWith(log.consume({ topic: name }), reason);
+        const metadata = await failsWith(log.consume({ topic: name, onePartition: true }), reason);
         assert.equal(metadata["partitionCount"], isCovered ? "2" : undefined);
       }
     }
