@@ -23,6 +23,8 @@ const SURVEY_MS_MAX = 3 * FIRST_RESPONSE_MS + GRACE_MS;
 const REPEAT_MS = 10_000;
 /** How often a call looks for the end of another call's survey. */
 const POLL_MS = 10;
+/** The beginning of the fault of all addresses while the client cannot choose a cluster. */
+export const SEVERAL_CLUSTERS = "the addresses lead to different clusters";
 export class ClusterChoice {
     /** The cluster that requests must name. Undefined until an address has reported one. */
     id;
@@ -76,7 +78,7 @@ export class ClusterChoice {
     #faultOf(url) {
         if (this.isUndecided) {
             const all = [...this.#reported].map(([one, id]) => `${one} to ${id}`).sort();
-            return `the addresses lead to different clusters (${all.join(", ")}); stop the wrong server, or remove its address`;
+            return `${SEVERAL_CLUSTERS} (${all.join(", ")}); stop the wrong server, or remove its address`;
         }
         const id = this.#reported.get(url);
         if (id === undefined || id === this.id)

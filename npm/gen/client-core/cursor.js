@@ -1,7 +1,6 @@
 // Generated from src/client-core/cursor.ts by "npm run generate -- code". Do not edit.
 /** Keeps the cursor of a reader current. */
 import { formatCursor } from "../base/cursor.js";
-export { formatCursor, parseCursor } from "../base/cursor.js";
 /**
  * Extends a cursor by the partitions that have been added to its topic (ADR 57).
  * @param metadata of the error with which a server has refused the cursor's ID

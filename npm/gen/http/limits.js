@@ -81,12 +81,18 @@ export const HTTP_CLIENT_LIMITS = {
     /** Calls at once on one connection: fewer than servers allow. */
     callsPerConnectionMax: 800,
     connectionsPerAddressMax: 16,
+    /** Bytes of one response that may be under way to us at first, and wait while it is paused. */
+    windowBytes: 128 * KIB,
     /** To connect, for each endpoint of an address, and again until HTTP/2 has begun. */
     dialTimeoutMs: 2_000,
+    /** Is added to that for the waits after which no other endpoint is tried. */
+    lastDialExtraMs: 0,
     /** How often a connection with calls gets a PING. */
     pingIntervalMs: 500,
     /** How long it may take to answer. */
     pingTimeoutMs: 2_000,
+    /** A proxy may ignore PING. It must acknowledge SETTINGS, so they are sent too, and any frame counts as an answer. */
+    mayHaveProxy: false,
     /** A connection is closed after so long without a call. */
     idleMs: 60_000,
     /** A connection gets no new calls after so many aborted ones; see `resets` above. */

@@ -29,7 +29,7 @@ export async function deleteKeys(call) {
         const request = new ByteWriter().raw(head.bytes);
         request.u8(/* DELETE_KEYS_REQUEST_RESUME_TOKEN_TAG */ 0x3a).text(resumeToken);
         // Every attempt may delete keys, so the transport must not repeat one unnoticed.
-        return calls.callOnce("LogService/DeleteKeys", request.finish(), CALL_MS, "proto", signal);
+        return calls.callOnce("LogService/DeleteKeys", request.finish(), CALL_MS, "proto", signal, CALL_MS);
     };
     const mayRetry = (error) => {
         resumeToken = error.metadata["resumeToken"] ?? resumeToken;

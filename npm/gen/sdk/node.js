@@ -12,6 +12,7 @@ import { Http2Routes } from "./transport/http2-routes.js";
 import { LeaderCalls } from "./transport/leader-calls.js";
 import { isReachable } from "./transport/node-network.js";
 import { thisProcess } from "./transport/node-process.js";
+import { readTls } from "./transport/node-tls.js";
 export { JobCanceledError, PermanentError, UnknownJobError } from "./groups/handler-errors.js";
 export { jobId, jobIdentity } from "./jobs/job-id.js";
 export { LogError } from "./log-error.js";
@@ -21,12 +22,12 @@ export { deleteKeys, listKeys, readBatches, readPage } from "./read/lists-and-pa
 export { SchemaError } from "./values/schema-error.js";
 /** See `index.ts`, which has the declarations. */
 export function connect(url, options = {}, ...[fetch, clock, random]) {
-    const [urls, timeoutMs] = readOptions(url, options);
+    const [urls, timeoutMs] = readOptions(url, options?.tls ? { ...options, tls: undefined } : options);
     const { direct = true, token } = options;
     if (typeof direct !== "boolean" && typeof direct !== "function") {
         throw new TypeError(`Cannot use ${direct} as direct: expected true, false or a function`);
     }
-    const routes = new Http2Routes(options.logger);
+    const routes = new Http2Routes(options.logger, readTls(urls, options));
     const platform = [fetch ?? routes.send, clock, random];
     const tryConnecting = fetch === undefined ? isReachable : undefined;
     const calls = direct === false

@@ -4,7 +4,11 @@ const TIMEOUT_MS = 30_000;
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 /** Checks the arguments of `connect`. @returns the URLs without a slash at the end, and the timeout @throws {TypeError} */
 export function readOptions(url, options) {
+    // `node.ts` has taken this option out.
+    if (options?.tls)
+        throw new TypeError("Cannot use tls: it needs Node.js, Bun or Deno");
     checkKnown(options, {
+        tls: 1,
         token: 1,
         timeoutMs: NUMBER,
         waitForServer: BOOLEAN,

@@ -605,7 +605,21 @@ export interface LogDetails {
     /** What was thrown. */
     readonly error?: unknown;
 }
+/** Certificates and keys in PEM format: the contents of files, not their names. */
+export interface TlsOptions {
+    /** The CAs that may have issued the server's certificate. They replace those that the runtime trusts. */
+    readonly ca?: string | Uint8Array | undefined;
+    /** The client's certificate, followed by any intermediate ones. */
+    readonly cert?: string | Uint8Array | undefined;
+    /** The unencrypted private key of `cert`. */
+    readonly key?: string | Uint8Array | undefined;
+}
 export interface ConnectOptions {
+    /**
+     * A private CA and a client certificate, on Node.js, Bun and Deno. All URLs must begin with `https://`. The client then
+     * uses neither `fetch` nor its proxy. Browsers and Cloudflare Workers refuse this option.
+     */
+    readonly tls?: TlsOptions | undefined;
     /** Receives failed attempts, dead letters, and the warnings of tails, queues and schedules. By default they go to the console. */
     readonly logger?: Logger | undefined;
     /** An access token or JWT, or a function that returns one. The function is called before each request. */

@@ -15,9 +15,9 @@ const CONCLUSIVE = [...FAILED_CONDITIONS, "LEASE_LOST", "DUPLICATE_RECORD"];
 
 /** Whether a commit had no effect, and may succeed if the keys are read again. */
 export function isConflict(thrown: unknown): boolean {
-  return (
-    thrown instanceof LogError && !thrown.mayBeDone && FAILED_CONDITIONS.includes(thrown.reason)
-  );
+  if (!(thrown instanceof LogError) || thrown.mayBeDone) return false;
+  // Another run would expect the same version.
+  return thrown.reason !== "OFFSET_MISMATCH" && FAILED_CONDITIONS.includes(thrown.reason);
 }
 
 export function conflictBackoff(random: JitterSource): Backoff {

@@ -59,6 +59,8 @@ export class ClientConnection extends Endpoint {
     #sinceMs;
     /** Checks since an unanswered ping; 0: there is none. */
     #unansweredChecks = 0;
+    /** Something has arrived since the last check. */
+    #hasRead = false;
     /** @param address of the server: with `scheme` a part of each request's header */
     constructor(socket, address, scheme, windowBytes, clock) {
         super(socket, true, NO_DATE, CONNECTION_WINDOW_BYTES, HTTP2_LIMITS);
@@ -133,7 +135,12 @@ export class ClientConnection extends Endpoint {
      * @param isKept it counts as in use even without calls
      */
     check(nowMs, limits, isKept = false) {
-        const { pingIntervalMs, pingTimeoutMs, idleMs } = limits;
+        const { pingIntervalMs, pingTimeoutMs, idleMs, mayHaveProxy } = limits;
+        if (mayHaveProxy && this.#hasRead) {
+            this.#unansweredChecks = 0;
+            this.#sinceMs = nowMs;
+        }
+        this.#hasRead = false;
         if (this.#unansweredChecks > 0) {
             this.#unansweredChecks += 1;
             const silentMs = (this.#unansweredChecks - 1) * (pingIntervalMs / CHECKS_PER_PING);
@@ -148,6 +155,8 @@ export class ClientConnection extends Endpoint {
             this.#unansweredChecks = 1;
             this.#sinceMs = nowMs;
             this.frames.ping(0, PING_ALIVE);
+            if (mayHaveProxy)
+                this.frames.settings([]);
         }
     }
     whenClosed(listener) {
@@ -171,6 +180,7 @@ export class ClientConnection extends Endpoint {
         this.#settle(failure);
     }
     read(chunk) {
+        this.#hasRead = true;
         this.incoming.read(chunk);
         const streams = this.#beforeHeader;
         if (streams.length === 0)
@@ -235,7 +245,7 @@ export class ClientConnection extends Endpoint {
         this.#settle();
     }
     onSettingsAck() {
-        this.#roundTripMs = this.#clock.monotonicMs() - this.#openedMs;
+        this.#roundTripMs ||= this.#clock.monotonicMs() - this.#openedMs;
     }
     onPingAck() {
         this.#unansweredChecks = 0;
@@ -426,6 +436,11 @@ export class ClientStream extends StreamState {
     sendWhole(body) {
         this.#connection.endRequest(this, body);
         this.#connection.flush();
+    }
+    /** Makes later calls use another connection. This one ends after its last call. */
+    retireConnection() {
+        if (this.isOpen)
+            this.#connection.leave();
     }
     /** Aborts the call. The reader is not called any more. */
     cancel() {

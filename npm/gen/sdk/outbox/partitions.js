@@ -1,7 +1,7 @@
 // Generated from src/sdk/outbox/partitions.ts by "npm run generate -- code". Do not edit.
 /** What the outbox needs for partitioned topics. */
+import { formatCursor, parseCursor } from "../../base/cursor.js";
 import { partitionName, partitionOfKey } from "../../base/partitions.js";
-import { formatCursor, parseCursor } from "../../client-core/cursor.js";
 /** The first records of a batch that belong to one partition, with that partition's name as their topic. */
 export function firstRun(batch, { partitionCount }) {
     const partitionOf = ({ key }) => partitionOfKey(key, partitionCount) ?? 0;

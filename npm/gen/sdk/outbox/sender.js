@@ -1,7 +1,7 @@
 // Generated from src/sdk/outbox/sender.ts by "npm run generate -- code". Do not edit.
 import { Backoff } from "../../base/backoff.js";
 import { concat } from "../../base/bytes.js";
-import { formatCursor } from "../../client-core/cursor.js";
+import { formatCursor } from "../../base/cursor.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
 import { BatchSender } from "../append/batch-sender.js";
 import { encodeOptions, optionFields } from "../append/record-options.js";

@@ -1,5 +1,5 @@
 // Generated from src/sdk/read/cursor-covers.ts by "npm run generate -- code". Do not edit.
-import { parseCursor } from "../../client-core/cursor.js";
+import { parseCursor } from "../../base/cursor.js";
 import { invalid } from "../input.js";
 /**
  * Returns whether a read with this cursor has passed a record. Use it to wait until a read model has a user's own write.

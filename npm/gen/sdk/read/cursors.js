@@ -1,7 +1,7 @@
 // Generated from src/sdk/read/cursors.ts by "npm run generate -- code". Do not edit.
 /** Checks the cursors that programs pass to reads. */
+import { parseCursor } from "../../base/cursor.js";
 import { partitionWithId } from "../../base/partitions.js";
-import { parseCursor } from "../../client-core/cursor.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
 import { read } from "../../client-core/reader.js";
 import { invalid } from "../input.js";

@@ -15,7 +15,7 @@ export async function* logRecords(options, progress) {
     let end;
     for await (const message of read(options)) {
         const { cleanOffset, topicId, partition } = message;
-        // The text of `client-core/cursor.ts` for one position. Pages do not load that file for it.
+        // The text of `base/cursor.ts` for one position. Pages do not load that file for it.
         const cursorAt = (offset) => `c${offset.toString(36)}_${cleanOffset.toString(36)}-${topicId.toString(36)}`;
         const received = [];
         let isOver = false;

@@ -1,7 +1,8 @@
 // Generated from src/sdk/read/partitioned-read.ts by "npm run generate -- code". Do not edit.
 /** The reads that concern partitions or start at a cursor. This code is loaded on first use. */
+import { formatCursor, parseCursor } from "../../base/cursor.js";
 import { partitionName } from "../../base/partitions.js";
-import { afterGrowth, formatCursor, parseCursor } from "../../client-core/cursor.js";
+import { afterGrowth } from "../../client-core/cursor.js";
 import { startAt } from "../../client-core/partition-feeds.js";
 import { layoutOf, PartitionedReader, } from "../../client-core/partitioned-reader.js";
 import { splitFields } from "../../client-core/wire.js";

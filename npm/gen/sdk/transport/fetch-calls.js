@@ -42,12 +42,13 @@ export class FetchCalls {
      * Calls the current server; if that fails, the next call goes to another one.
      * @param leftMs how long its caller wants to wait
      * @param format "connect+proto" for streams, with envelopes in the request and in the response
+     * @param waitMs how long the server may wait before it answers
      * @throws {LogError}
      */
-    async callOnce(method, request, leftMs, format, signal) {
+    async callOnce(method, request, leftMs, format, signal, waitMs = 0) {
         const server = this.servers.current;
         try {
-            return await this.#ask(server, method, request, signal, 0, leftMs, format);
+            return await this.#ask(server, method, request, signal, waitMs, leftMs, format);
         }
         catch (thrown) {
             if (!signal?.aborted)
@@ -110,13 +111,14 @@ export class FetchCalls {
             cancel();
         }
     }
-    /** @param serverId of the only server that may accept the request @throws {LogError} */
-    async post(server, method, format, body, signal, timeoutMs, serverId) {
+    /** @throws {LogError} */
+    async post(server, method, format, body, signal, timeoutMs, extras) {
         const type = `application/${format}`;
         const headers = {
-            [SERVER_ID_HEADER]: addresseeOf(serverId),
+            [SERVER_ID_HEADER]: addresseeOf(),
             "content-type": type,
             "connect-protocol-version": "1",
+            ...extras?.headers,
         };
         if (timeoutMs)
             headers["connect-timeout-ms"] = `${timeoutMs}`;
@@ -128,6 +130,7 @@ export class FetchCalls {
         let answer;
         try {
             answer = await this.send(`${server}/proglog.v1.${method}`, {
+                ...extras,
                 method: "POST",
                 headers,
                 body: body,

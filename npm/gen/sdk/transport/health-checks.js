@@ -11,6 +11,7 @@ import { decodeError, LogError } from "../log-error.js";
 import { report } from "../logging.js";
 import { SLOW_LINE_BYTES_PER_MS } from "./fetch-calls.js";
 const METHOD_PREFIX = "/proglog.v1.";
+export const HEALTH_PATH = "/grpc.health.v1.Health/Check";
 /** A HealthCheckResponse has two bytes: a tag, and the status. */
 const STATUS_BYTES = "2";
 const SERVING = 1;
@@ -19,7 +20,7 @@ const SMALL_BYTES = 16_384;
 const SLOW_UPLOADS_MS = 60_000;
 /** Calls `grpc.health.v1.Health/Check` without a token. @returns no status if the response is not that of a health check */
 export async function askHealth(send, url, signal) {
-    const answer = await send(`${url}/grpc.health.v1.Health/Check`, {
+    const answer = await send(url + HEALTH_PATH, {
         method: "POST",
         headers: { "content-type": "application/proto" },
         body: new Uint8Array(),
@@ -66,8 +67,8 @@ export function watchHealth(calls, logger, tryConnecting) {
      */
     let slowUntilMs = Number.NEGATIVE_INFINITY;
     const sendWatched = async (url, method, ...[target, init]) => {
-        // Every append of this client has a producer.
-        const isRepeatable = method.startsWith("LogService/Produce") || isRepeatableMethod(method);
+        // Every append of the library has a producer.
+        const { isRepeatable = method.startsWith("LogService/Produce") || isRepeatableMethod(method) } = init;
         const conflict = await cluster.check(url, init.signal);
         if (conflict !== undefined)
             throw unavailable(url, conflict, false);
@@ -81,12 +82,13 @@ export function watchHealth(calls, logger, tryConnecting) {
         onAbort(init.signal, () => ending.abort(init.signal.reason));
         const waitFor = async (work, uploadBytes = 0) => {
             const slowMs = clock.monotonicMs() < slowUntilMs ? uploadBytes / SLOW_LINE_BYTES_PER_MS : 0;
-            const stop = health.watch(url, quietMsOf(method) + slowMs, (fault) => {
+            const onFault = (fault) => {
                 if (uploadBytes > 0)
                     slowUntilMs = clock.monotonicMs() + SLOW_UPLOADS_MS;
                 if (isRepeatable)
                     ending.abort(unavailable(url, fault, true));
-            });
+            };
+            const stop = health.watch(url, quietMsOf(method) + slowMs, onFault, init.isWaiting);
             try {
                 return await work;
             }

@@ -6,9 +6,9 @@
  * to URLs at which `fetch` has just succeeded. So no call waits for one, or fails because one cannot be opened.
  */
 import { report } from "../logging.js";
-import { globalFetch } from "./fetch-calls.js";
 import { isFetchDefault } from "./node-fetch.js";
 import { SMALL_BODY_BYTES_MAX, systemFetch } from "./node-network.js";
+import { tlsFetch } from "./node-tls.js";
 /** Reads, tails and health checks keep their own connections, so that they and these calls cannot delay each other. */
 const METHODS = /\/proglog\.v1\.\w+\/(?:Produce|GetLatest|ListKeys|Receive|FindReadyPartitions|Settle|Commit)$/;
 /** A connection is opened after this many successful calls without a pause. */
@@ -21,14 +21,19 @@ const ROUTES_MAX = 512;
 export class Http2Routes {
     #routes = new Map();
     #logger;
+    #certificates;
+    /** Takes the calls that do not use HTTP/2. */
+    #send;
     #isClosed = false;
-    constructor(logger) {
+    constructor(logger, certificates) {
         this.#logger = logger;
+        this.#certificates = certificates;
+        this.#send = certificates ? tlsFetch(certificates) : systemFetch;
     }
     send = (target, init) => {
         const pathAt = init.body.length > SMALL_BODY_BYTES_MAX ? -1 : target.search(METHODS);
-        if (pathAt < 0 || !isFetchDefault())
-            return systemFetch(target, init);
+        if (pathAt < 0 || !(this.#certificates || isFetchDefault()))
+            return this.#send(target, init);
         const url = target.slice(0, pathAt);
         const useFetch = () => this.#fetch(url, target, init);
         const connection = this.#routes.get(url)?.connection;
@@ -41,7 +46,7 @@ export class Http2Routes {
             connection?.retire();
     }
     async #fetch(url, ...[target, init]) {
-        const answer = await globalFetch(target, init);
+        const answer = await this.#send(target, init);
         if (!answer.ok || answer.redirected)
             return answer;
         const route = this.#routeOf(url);
@@ -63,7 +68,7 @@ export class Http2Routes {
             const { Http2Connection } = await this.#load();
             if (this.#isClosed)
                 return;
-            route.connection = new Http2Connection(url, PAUSE_MS);
+            route.connection = new Http2Connection(url, PAUSE_MS, this.#certificates);
             await route.connection.verify();
             route.callsMin = CALLS_MIN;
         }

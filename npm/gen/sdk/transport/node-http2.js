@@ -26,13 +26,13 @@ export class Http2Connection {
     /** The time of the last response. Unlike the monotonic clock, the wall clock advances while a machine is suspended. */
     #heardMs = Date.now();
     /** @param silenceMsMax after this time without a response, the connection is retired */
-    constructor(url, silenceMsMax) {
+    constructor(url, silenceMsMax, certificates) {
         const { host, origin, protocol } = new URL(url);
         const scheme = protocol === "https:" ? "https" : "http";
         this.#url = url;
         this.#pathPrefix = url.slice(origin.length);
         this.#silenceMsMax = silenceMsMax;
-        this.#connection = new ClientConnection(dial(url, scheme), host, scheme, WINDOW_BYTES, CLOCK);
+        this.#connection = new ClientConnection(dial(url, scheme, certificates), host, scheme, WINDOW_BYTES, CLOCK);
         // Fake timers and leak detectors in a program's tests would see a timer of our own, and may replace `nextTick`.
         this.#connection.socket.setTimeout(silenceMsMax, () => this.retire());
         this.#connection.flush();
@@ -113,13 +113,13 @@ export class Http2Connection {
         });
     }
 }
-function dial(url, scheme) {
+function dial(url, scheme, certificates) {
     const endpoint = endpointOf(url);
     // The server name must not be an IP address (RFC 6066, 3).
     const name = isIP(endpoint.host) === 0 && { servername: endpoint.host };
     const socket = scheme === "http"
         ? connect(endpoint)
-        : connectTls({ ...endpoint, ...name, ALPNProtocols: ["h2"] });
+        : connectTls({ ...endpoint, ...name, ...certificates, ALPNProtocols: ["h2"] });
     socket.setNoDelay(true);
     socket.unref();
     return socket;
@@ -149,7 +149,7 @@ function lostError(url, cause) {
     return new LogError(`Cannot call ${url}: ${cause.message}`, failed);
 }
 /** A complete response. A `Response` would create a stream for its body, which is slow. */
-class BufferedAnswer {
+export class BufferedAnswer {
     status;
     ok;
     headers;

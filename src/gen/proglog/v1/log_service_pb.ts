@@ -118,7 +118,8 @@ export type ProduceRequest = Message<"proglog.v1.ProduceRequest"> & {
   /**
    * Makes the append conditional: the batch is appended only if each of these keys has the
    * given last record, however old that is. Up to 1,000 items. A batch whose records all repeat
-   * an ID is reported as a duplicate instead, so a repeated command succeeds.
+   * an ID is reported as a duplicate instead, so a repeated command succeeds. If it needs several
+   * partitions, it has the limits and errors of TransactionService.Commit.
    *
    * @generated from field: repeated proglog.v1.ExpectedKey expected_keys = 14;
    */
@@ -562,7 +563,8 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
      * Start this many records before the end, or at the earliest record if the topic has
      * fewer. 0 starts at the end. With `key`, only records with that key are counted, and
      * the first response can take as long as GetLatest. A newest-first read starts at the end
-     * instead, and returns at most this many records, unless it is 0.
+     * instead, and returns at most this many records, unless it is 0. If they do not fit in one
+     * response, count them: a request with its `cursor` continues beyond them.
      *
      * @generated from field: uint64 last_records = 3;
      */
@@ -595,7 +597,8 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
 
   /**
    * Maximum number of records to return. The server may return fewer. 0 selects the default of
-   * 1,000, and values above 100,000 are treated as 100,000.
+   * 1,000, or the `last_records` of a newest-first read. Values above 100,000 are treated as
+   * 100,000.
    *
    * @generated from field: int32 max_records = 7;
    */
@@ -685,8 +688,8 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
    */
   end: {
     /**
-     * End before the first record appended at or after this time. A newest-first read
-     * therefore returns the records of this time and later.
+     * An oldest-first read returns the records appended before this time, and a newest-first
+     * read returns those of this time and later.
      *
      * @generated from field: int64 end_time_unix_us = 18;
      */
@@ -802,7 +805,8 @@ export type ConsumeResponse = Message<"proglog.v1.ConsumeResponse"> & {
   cursor: string;
 
   /**
-   * True if the read has reached its `end`, or no more records exist in its direction.
+   * True if the read has reached its `end`, no more records exist in its direction, or a
+   * newest-first read has returned its `last_records`.
    *
    * @generated from field: bool at_end = 17;
    */
@@ -1356,7 +1360,7 @@ export type ListKeysRequest = Message<"proglog.v1.ListKeysRequest"> & {
    * only a key. They include HTTP streams without data, and keys whose latest record is a
    * tombstone that has left their history, such as a null value of a Kafka producer. A key that
    * has only delayed jobs left may appear more than once. It needs one partition, and `key` or
-   * `key_prefix`.
+   * `key_prefix`. DeleteKeys finds these keys itself.
    *
    * @generated from field: bool deletable = 9;
    */
@@ -1518,7 +1522,7 @@ export type DeleteKeysRequest = Message<"proglog.v1.DeleteKeysRequest"> & {
 
   /**
    * Also erases the records now, and waits until no replica has them in any file, as
-   * TopicService.EraseDeletedKeys does. It needs the permissions of that method.
+   * TopicService.EraseDeletedKeys does. It needs `delete` on the whole topic.
    *
    * @generated from field: bool erase = 4;
    */
@@ -1672,7 +1676,7 @@ export const LogService: GenService<{
    * It returns once the batch is committed, and the response reports the durability
    * achieved. If `producer` identifies the batch as a retry, the original response is
    * returned. Otherwise the server checks `fencing_token`, `producer`,
-   * `expected_next_offset` and `unchanged_keys`, in that order, against the state of the
+   * `expected_next_offset`, `unchanged_keys` and `expected_keys`, in that order, against the
    * topic immediately before the batch. If every record repeats an ID (see RecordOptions),
    * the batch is reported as a duplicate, and only `producer` is checked.
    *
@@ -1821,7 +1825,7 @@ export const LogService: GenService<{
    * DeleteKeys appends a tombstone for a key, or for each key with a prefix, in every partition
    * that has it. That includes keys that a list omits although they have data: HTTP streams without
    * records, keys of which only jobs remain, and keys whose last tombstone has not erased them.
-   * It needs the `delete` permission on the keys, or `manage`.
+   * It needs the `delete` permission on the keys.
    *
    * It then cancels the unfinished jobs that precede a tombstone of their key, in all consumer
    * groups, as CancelJob with `include_running` does. It never cancels a tombstone.

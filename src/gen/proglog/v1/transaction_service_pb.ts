@@ -81,7 +81,9 @@ export type CommitRequest = Message<"proglog.v1.CommitRequest"> & {
   /**
    * Keys that must have a given last record: up to 1,000 keys in all items together. The
    * transaction fails with OFFSET_MISMATCH otherwise, unless all of its records repeat an ID.
-   * The metadata has `topic`, and `keyNumber` and `lastOffset` as in Produce.
+   * The metadata has `topic`, and `keyNumber` within its item and `lastOffset` as in Produce. A
+   * failed condition is reported first. Only a transaction that also has `conditions` can fail
+   * with KEY_CHANGED.
    *
    * @generated from field: repeated proglog.v1.KeyExpectation expectations = 8;
    */
@@ -116,7 +118,9 @@ export type KeyExpectation = Message<"proglog.v1.KeyExpectation"> & {
   topicId: bigint;
 
   /**
-   * 1 to 1,000 keys, of any partitions.
+   * 1 to 1,000 keys, of any partitions. If the topic is partitioned by client, each counts in
+   * every partition, and its records go to the one that has it. A key that is live in several
+   * fails with KEYS_SPAN_PARTITIONS.
    *
    * @generated from field: repeated proglog.v1.ExpectedKey keys = 3;
    */
