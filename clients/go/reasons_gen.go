@@ -41,7 +41,7 @@ const ReasonTopicReplaced Reason = "TOPIC_REPLACED"
 // ReasonPartitionRequired: The topic is partitioned, and the request applies to one partition but does not select one. If the metadata has `grownFrom`, the request has the ID that the topic had before partitions were added. If it has `mayHaveGroups`, the topic has a consumer group with a limit, so spread even a few records without a key over the partitions.
 const ReasonPartitionRequired Reason = "PARTITION_REQUIRED"
 
-// ReasonKeysSpanPartitions: The keys of a batch, a condition or a lookup, or the IDs of records without a key, belong to different partitions. A request is atomic only within one partition.
+// ReasonKeysSpanPartitions: The keys or record IDs of a request that applies to one partition, such as one with `unchanged_keys`, belong to different partitions. It is also reported if an expected key is live in several partitions.
 const ReasonKeysSpanPartitions Reason = "KEYS_SPAN_PARTITIONS"
 
 // ReasonWrongPartition: The topic is partitioned by key, and the request uses a key in a partition that the key does not belong to. Or a transaction appends a key to another partition than the one in which it has read the key.
@@ -143,7 +143,7 @@ const ReasonOffsetOutOfRange Reason = "OFFSET_OUT_OF_RANGE"
 // ReasonDeletionsMissed: The reader fell behind by more than the topic's `deletion_retention`, and compaction removed tombstones that it had not read. Or the read continues a list, and retention or a trim has removed a listed key.
 const ReasonDeletionsMissed Reason = "DELETIONS_MISSED"
 
-// ReasonOffsetMismatch: A conditional append failed because `expected_next_offset` is not the topic's next offset. The libraries also report it, with `lastOffset`, if the last record of a key is not the one that a transaction expects. Nothing was appended.
+// ReasonOffsetMismatch: A conditional append failed because `expected_next_offset` is not the topic's next offset. It is also reported, with `keyNumber` and `lastOffset`, if the last record of a key is not the one that the request expects. Nothing was appended.
 const ReasonOffsetMismatch Reason = "OFFSET_MISMATCH"
 
 // ReasonProducerUnknown: The idempotent producer was never opened on this topic, or the topic no longer keeps its state.

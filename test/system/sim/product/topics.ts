@@ -1,4 +1,5 @@
 import type { ServerConnection } from "../../../../src/cli/server-connection.ts";
+import type { ProduceResponse } from "../../../../src/gen/proglog/v1/log_service_pb.ts";
 import { Partitioning } from "../../../../src/gen/proglog/v1/topic_service_pb.ts";
 import type { ActorContext } from "./actor-context.ts";
 import { topicsBeingCreated } from "./boundaries/start.ts";
@@ -125,4 +126,11 @@ export async function tidyTopics(world: ActorContext, admin: ServerConnection): 
   const names = world.witness.usable.map(({ whole }) => whole.name);
   for (const name of STANDING_TOPICS)
     if (!names.includes(name)) await createTopic(world, admin, name);
+}
+
+/** The offset and the partition of a record of a batch in which none repeats an ID. */
+export function positionIn(response: ProduceResponse, index: number): [number, number | undefined] {
+  const own = response.records[index];
+  if (own !== undefined) return [Number(own.offset), own.partition];
+  return [Number(response.firstOffset) + index, response.partition];
 }

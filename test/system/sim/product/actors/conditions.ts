@@ -5,7 +5,7 @@ import type { ActorContext, Feature } from "../actor-context.ts";
 import { latestByKey } from "../compare.ts";
 import { describe, type Entry, fromClient, type TopicHistory } from "../history.ts";
 import type { Sent } from "../ledger.ts";
-import { pickTarget, RECORD_TOPICS } from "../topics.ts";
+import { pickTarget, positionIn, RECORD_TOPICS } from "../topics.ts";
 
 /** Appends under conditions, which are checked against the history at the offset that the record gets. */
 export const CONDITIONS: Feature = {
@@ -117,11 +117,8 @@ async function appendExpecting(world: ActorContext, { log }: ServerConnection, n
       log.produce({ topic, records, expectedKeys }),
     );
     for (const [at, sent] of batch.entries()) {
-      if (value !== undefined) {
-        const { offset = value.firstOffset + BigInt(at), partition = value.partition } =
-          value.records[at] ?? {};
-        world.ledger.acknowledge(sent, Number(offset), partition);
-      } else if (!failure.mayBeDone) world.ledger.refuse(sent);
+      if (value !== undefined) world.ledger.acknowledge(sent, ...positionIn(value, at));
+      else if (!failure.mayBeDone) world.ledger.refuse(sent);
     }
     if (value !== undefined) world.count("expected keys held");
     if (failure?.reason === "OFFSET_MISMATCH") world.count("expected keys refused");

@@ -1,7 +1,7 @@
 import type { Feature } from "../actor-context.ts";
 import { describe, ID_HEADER, type TopicHistory } from "../history.ts";
 import { DELETED_DELAY } from "../keys/counts.ts";
-import { newRecords, pickTarget, RECORD_TOPICS } from "../topics.ts";
+import { newRecords, pickTarget, positionIn, RECORD_TOPICS } from "../topics.ts";
 
 const encoder = new TextEncoder();
 
@@ -64,8 +64,7 @@ export const DELAYS: Feature = {
         log.produce({ topic: address, records, recordOptions }),
       );
       for (const [at, sent] of batch.entries()) {
-        if (value !== undefined)
-          world.ledger.acknowledge(sent, Number(value.firstOffset) + at, value.partition);
+        if (value !== undefined) world.ledger.acknowledge(sent, ...positionIn(value, at));
         else if (!failure.mayBeDone) world.ledger.refuse(sent);
       }
       if (value !== undefined) world.count("delayed record acknowledged");
