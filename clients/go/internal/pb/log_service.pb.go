@@ -1239,6 +1239,7 @@ type ConsumeStreamRequest struct {
 	//	*ConsumeStreamRequest_EndCursor
 	End           isConsumeStreamRequest_End `protobuf_oneof:"end"`
 	OnePartition  bool                       `protobuf:"varint,20,opt,name=one_partition,json=onePartition,proto3" json:"one_partition,omitempty"`
+	Partitions    []uint32                   `protobuf:"varint,21,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1421,6 +1422,13 @@ func (x *ConsumeStreamRequest) GetOnePartition() bool {
 		return x.OnePartition
 	}
 	return false
+}
+
+func (x *ConsumeStreamRequest) GetPartitions() []uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
 }
 
 type isConsumeStreamRequest_Start interface {
@@ -1888,6 +1896,7 @@ type ListKeysRequest struct {
 	BeforeOffset  uint64                 `protobuf:"varint,11,opt,name=before_offset,json=beforeOffset,proto3" json:"before_offset,omitempty"`
 	Order         KeyOrder               `protobuf:"varint,12,opt,name=order,proto3,enum=proglog_go.KeyOrder" json:"order,omitempty"`
 	StartAfter    []byte                 `protobuf:"bytes,13,opt,name=start_after,json=startAfter,proto3" json:"start_after,omitempty"`
+	EndBefore     []byte                 `protobuf:"bytes,14,opt,name=end_before,json=endBefore,proto3" json:"end_before,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2009,6 +2018,13 @@ func (x *ListKeysRequest) GetOrder() KeyOrder {
 func (x *ListKeysRequest) GetStartAfter() []byte {
 	if x != nil {
 		return x.StartAfter
+	}
+	return nil
+}
+
+func (x *ListKeysRequest) GetEndBefore() []byte {
+	if x != nil {
+		return x.EndBefore
 	}
 	return nil
 }
@@ -2387,7 +2403,7 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\fstart_cursor\x18\x12 \x01(\tR\vstartCursorB\f\n" +
 	"\n" +
 	"_partitionB\x15\n" +
-	"\x13_filtered_by_prefix\"\x8b\x06\n" +
+	"\x13_filtered_by_prefix\"\xab\x06\n" +
 	"\x14ConsumeStreamRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\x06offset\x18\x02 \x01(\x04H\x00R\x06offset\x12#\n" +
@@ -2408,7 +2424,10 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\x10end_time_unix_us\x18\x12 \x01(\x03H\x01R\rendTimeUnixUs\x12\x1f\n" +
 	"\n" +
 	"end_cursor\x18\x13 \x01(\tH\x01R\tendCursor\x12#\n" +
-	"\rone_partition\x18\x14 \x01(\bR\fonePartitionB\a\n" +
+	"\rone_partition\x18\x14 \x01(\bR\fonePartition\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x15 \x03(\rR\n" +
+	"partitionsB\a\n" +
 	"\x05startB\x05\n" +
 	"\x03endB\r\n" +
 	"\v_end_offset\"\x8a\x04\n" +
@@ -2455,7 +2474,7 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\vkey_numbers\x18\x04 \x03(\rR\n" +
 	"keyNumbers\"B\n" +
 	"\fLatestRecord\x122\n" +
-	"\x06record\x18\x01 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\"\xc0\x03\n" +
+	"\x06record\x18\x01 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\"\xdf\x03\n" +
 	"\x0fListKeysRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1d\n" +
 	"\n" +
@@ -2475,7 +2494,9 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\rbefore_offset\x18\v \x01(\x04R\fbeforeOffset\x12*\n" +
 	"\x05order\x18\f \x01(\x0e2\x14.proglog_go.KeyOrderR\x05order\x12\x1f\n" +
 	"\vstart_after\x18\r \x01(\fR\n" +
-	"startAfter\"\xfb\x02\n" +
+	"startAfter\x12\x1d\n" +
+	"\n" +
+	"end_before\x18\x0e \x01(\fR\tendBefore\"\xfb\x02\n" +
 	"\x10ListKeysResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ConsumedRecordR\arecords\x12\x1f\n" +
 	"\vread_offset\x18\x02 \x01(\x04R\n" +
@@ -2506,7 +2527,7 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\bKeyOrder\x12\x19\n" +
 	"\x15KEY_ORDER_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16KEY_ORDER_NEWEST_FIRST\x10\x01\x12\x17\n" +
-	"\x13KEY_ORDER_ASCENDING\x10\x022\x90\x05\n" +
+	"\x13KEY_ORDER_ASCENDING\x10\x022\x8b\x05\n" +
 	"\n" +
 	"LogService\x12B\n" +
 	"\aProduce\x12\x1a.proglog_go.ProduceRequest\x1a\x1b.proglog_go.ProduceResponse\x12X\n" +
@@ -2515,9 +2536,9 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\aConsume\x12\x1a.proglog_go.ConsumeRequest\x1a\x1b.proglog_go.ConsumeResponse\"\x03\x90\x02\x01\x12[\n" +
 	"\rConsumeStream\x12 .proglog_go.ConsumeStreamRequest\x1a!.proglog_go.ConsumeStreamResponse\"\x03\x90\x02\x010\x01\x12M\n" +
 	"\tGetLatest\x12\x1c.proglog_go.GetLatestRequest\x1a\x1d.proglog_go.GetLatestResponse\"\x03\x90\x02\x01\x12J\n" +
-	"\bListKeys\x12\x1b.proglog_go.ListKeysRequest\x1a\x1c.proglog_go.ListKeysResponse\"\x03\x90\x02\x01\x12P\n" +
+	"\bListKeys\x12\x1b.proglog_go.ListKeysRequest\x1a\x1c.proglog_go.ListKeysResponse\"\x03\x90\x02\x01\x12K\n" +
 	"\n" +
-	"DeleteKeys\x12\x1d.proglog_go.DeleteKeysRequest\x1a\x1e.proglog_go.DeleteKeysResponse\"\x03\x90\x02\x02B!Z\x1fexample.com/proglog/internal/pbb\x06proto3"
+	"DeleteKeys\x12\x1d.proglog_go.DeleteKeysRequest\x1a\x1e.proglog_go.DeleteKeysResponseB!Z\x1fexample.com/proglog/internal/pbb\x06proto3"
 
 var (
 	file_proglog_go_log_service_proto_rawDescOnce sync.Once

@@ -217,7 +217,7 @@ class ConsumeResponse(_message.Message):
     def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., resume_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., topic_id: _Optional[int] = ..., filtered: _Optional[bool] = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ..., filtered_by_prefix: _Optional[bool] = ..., cursor: _Optional[str] = ..., at_end: _Optional[bool] = ..., start_cursor: _Optional[str] = ...) -> None: ...
 
 class ConsumeStreamRequest(_message.Message):
-    __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "end_offset", "heartbeat_interval", "key", "direction", "clean_offset", "include_open_transactions", "key_is_prefix", "require_uncompacted", "cursor", "end_time_unix_us", "end_cursor", "one_partition")
+    __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "end_offset", "heartbeat_interval", "key", "direction", "clean_offset", "include_open_transactions", "key_is_prefix", "require_uncompacted", "cursor", "end_time_unix_us", "end_cursor", "one_partition", "partitions")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     LAST_RECORDS_FIELD_NUMBER: _ClassVar[int]
@@ -236,6 +236,7 @@ class ConsumeStreamRequest(_message.Message):
     END_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
     END_CURSOR_FIELD_NUMBER: _ClassVar[int]
     ONE_PARTITION_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     topic: str
     offset: int
     last_records: int
@@ -254,7 +255,8 @@ class ConsumeStreamRequest(_message.Message):
     end_time_unix_us: int
     end_cursor: str
     one_partition: bool
-    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., end_offset: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: _Optional[bool] = ..., key_is_prefix: _Optional[bool] = ..., require_uncompacted: _Optional[bool] = ..., cursor: _Optional[str] = ..., end_time_unix_us: _Optional[int] = ..., end_cursor: _Optional[str] = ..., one_partition: _Optional[bool] = ...) -> None: ...
+    partitions: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., end_offset: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: _Optional[bool] = ..., key_is_prefix: _Optional[bool] = ..., require_uncompacted: _Optional[bool] = ..., cursor: _Optional[str] = ..., end_time_unix_us: _Optional[int] = ..., end_cursor: _Optional[str] = ..., one_partition: _Optional[bool] = ..., partitions: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class ConsumeStreamResponse(_message.Message):
     __slots__ = ("records", "resume_offset", "high_watermark", "topic_id", "heartbeat_interval", "filtered", "clean_offset", "partition", "filtered_by_prefix", "cursor", "at_end", "start_cursor")
@@ -335,7 +337,7 @@ class LatestRecord(_message.Message):
     def __init__(self, record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ...) -> None: ...
 
 class ListKeysRequest(_message.Message):
-    __slots__ = ("topic", "key_prefix", "page_size", "page_token", "consistency", "topic_id", "omit_values", "key", "deletable", "read_offset", "before_offset", "order", "start_after")
+    __slots__ = ("topic", "key_prefix", "page_size", "page_token", "consistency", "topic_id", "omit_values", "key", "deletable", "read_offset", "before_offset", "order", "start_after", "end_before")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     KEY_PREFIX_FIELD_NUMBER: _ClassVar[int]
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
@@ -349,6 +351,7 @@ class ListKeysRequest(_message.Message):
     BEFORE_OFFSET_FIELD_NUMBER: _ClassVar[int]
     ORDER_FIELD_NUMBER: _ClassVar[int]
     START_AFTER_FIELD_NUMBER: _ClassVar[int]
+    END_BEFORE_FIELD_NUMBER: _ClassVar[int]
     topic: str
     key_prefix: bytes
     page_size: int
@@ -362,7 +365,8 @@ class ListKeysRequest(_message.Message):
     before_offset: int
     order: KeyOrder
     start_after: bytes
-    def __init__(self, topic: _Optional[str] = ..., key_prefix: _Optional[bytes] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., omit_values: _Optional[bool] = ..., key: _Optional[bytes] = ..., deletable: _Optional[bool] = ..., read_offset: _Optional[int] = ..., before_offset: _Optional[int] = ..., order: _Optional[_Union[KeyOrder, str]] = ..., start_after: _Optional[bytes] = ...) -> None: ...
+    end_before: bytes
+    def __init__(self, topic: _Optional[str] = ..., key_prefix: _Optional[bytes] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., omit_values: _Optional[bool] = ..., key: _Optional[bytes] = ..., deletable: _Optional[bool] = ..., read_offset: _Optional[int] = ..., before_offset: _Optional[int] = ..., order: _Optional[_Union[KeyOrder, str]] = ..., start_after: _Optional[bytes] = ..., end_before: _Optional[bytes] = ...) -> None: ...
 
 class ListKeysResponse(_message.Message):
     __slots__ = ("records", "read_offset", "topic_id", "next_page_token", "keeps_history", "before_offsets", "cursor", "clean_offset", "partition")
