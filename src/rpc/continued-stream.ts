@@ -1,3 +1,4 @@
+import { hasReason, ProglogError } from "../base/errors.ts";
 import type { Encoded, MessageSource } from "./method.ts";
 
 /** A response that continues with another source after some errors. */
@@ -38,7 +39,10 @@ export class ContinuedStream implements MessageSource {
     this.#closeSource();
     const opening = this.#isClosed ? undefined : this.#reopen(thrown);
     if (opening === undefined) throw thrown;
-    this.#source = await opening;
+    this.#source = await opening.catch((again: unknown) => {
+      // The server has refused to continue, and the first error says more about the cause.
+      throw again instanceof ProglogError && hasReason(thrown, again.reason) ? thrown : again;
+    });
     if (this.#isClosed) this.#closeSource();
     return await this.next();
   };

@@ -254,7 +254,8 @@ class OpenSubscription extends RequestContext {
     this.giveUpMs = whole.giveUpMs;
     this.span = whole.span;
     this.share = share;
-    this.budgets = { ...this.budgets, account: whole.budgets.account, isLasting: true };
+    const { account, items } = whole.budgets;
+    this.budgets = { ...this.budgets, account, items, isLasting: true };
     entrance.stats.activeCount += 1;
   }
 
