@@ -201,6 +201,11 @@ const PREPARATIONS: Readonly<Record<string, (scene: Scene) => Fields | Promise<F
     topic: scene.addressOf(scene.newTopicName()),
     settings: scene.settings,
   }),
+  // An end offset would need a partition.
+  ConsumeStream: () => ({
+    endOffset: undefined,
+    end: { case: "endTimeUnixUs", value: BigInt(Date.now() * 1_000) },
+  }),
   UpdateTopic: () => ({ settings: { maxRecordBytes: 4_096 } }),
   AddPartitions: async (scene) => {
     const topic = scene.newTopicName();
