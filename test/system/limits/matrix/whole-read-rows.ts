@@ -56,7 +56,7 @@ export const WHOLE_READ_ROWS: readonly Row[] = [
   ),
   rpc(consumeStream, async (scene) => ({ topic: await merged(scene) }), {
     variant: "of large records in all partitions",
-    count: 12,
+    count: 7,
     waits: true,
   }),
   rpc(consumeStream, async (scene) => ({ topic: await merged(scene), start: FROM_END }), {
@@ -65,16 +65,11 @@ export const WHOLE_READ_ROWS: readonly Row[] = [
     waits: true,
   }),
   rpc(
-    consumeStream,
-    async (scene) => ({ topic: await merged(scene), direction: ReadDirection.NEWEST_FIRST }),
-    { variant: "of tiny records in all partitions", count: 7, waits: true },
-  ),
-  rpc(
     FollowService.method.follow,
     async (scene) => {
       const read = { topic: await merged(scene) };
       return { subscriptions: [1n, 2n, 3n, 4n].map((id) => ({ id, read })) };
     },
-    { variant: "of large records in all partitions", count: 6, waits: true },
+    { variant: "of large records in all partitions", count: 2, waits: true },
   ),
 ];

@@ -73,7 +73,7 @@ interface Selection {
 
 /**
  * Reads from the start. Now and then it stops, and begins another read at the cursor of the last record. Each of these
- * reads uses either the library or one call of Consume.
+ * reads uses either the library or one call of Consume or ConsumeStream.
  * This and the next three return why the read could not be judged.
  * @param topics the partitions that the selection covers
  */
@@ -93,18 +93,27 @@ async function readAll(
   const read: { readonly partition: number | undefined; readonly entry: Entry }[] = [];
   let stopCount = 0;
   const consumeFrom = async (from: string): Promise<void> => {
-    const { atEnd, cursor, partition, records } = await services.log.consume({
+    const request = {
       topic: selection.partition === undefined ? name : (topics[0]?.name ?? ""),
       key: Buffer.from(key ?? ""),
       cursor: from === "start" ? "" : from,
-      maxRecords: world.pick([20, 1_000]),
-    });
-    for (const one of records) {
-      const entry = fromWire(one.offset, one.appendTimeUnixUs, one.record);
-      read.push({ partition: one.partition ?? partition, entry });
-      if (one.partition !== undefined) world.count("record merged by the server");
+    };
+    const responses = world.chance(0.3)
+      ? services.log.consumeStream({ ...request, consistency: ReadConsistency.LINEARIZABLE })
+      : [await services.log.consume({ ...request, maxRecords: world.pick([20, 1_000]) })];
+    let cursor = "";
+    let partition: number | undefined;
+    for await (const response of responses) {
+      partition ??= response.partition;
+      for (const one of response.records) {
+        const entry = fromWire(one.offset, one.appendTimeUnixUs, one.record);
+        read.push({ partition: one.partition ?? partition, entry });
+        if (one.partition !== undefined) world.count("record merged by the server");
+      }
+      if (response.atEnd) return;
+      ({ cursor } = response);
     }
-    if (!atEnd) await readFrom(cursor);
+    await readFrom(cursor);
   };
   const readFrom = async (from: string): Promise<void> => {
     if (world.chance(0.4)) return await consumeFrom(from);
