@@ -25,13 +25,13 @@ export interface PartitionedReadOptions
     Pick<PartitionLayout, "topicId" | "partitionCount"> {
   /**
    * A cursor must have this topic's ID and partition count. `lastRecords` counts the records of all partitions together,
-   * by append time. Newest first, a read starts at the end, at a time or at the cursor of such a read.
+   * by append time.
    */
   readonly start: Omit<ReadStart, "offset"> | Cursor;
   /** The partitions to read. Default: all. */
   readonly partitions?: readonly number[];
   /**
-   * For a read in offset order. Adds a message with `isCaughtUp`, another one after the topic has grown, and one without
+   * Adds a message with `isCaughtUp`, another one after the topic has grown, and one without
    * records when only the cursor has moved.
    */
   readonly reportsProgress?: boolean;
@@ -64,7 +64,7 @@ export class PartitionedReader {
     if ("positions" in start) this.#tracker = new CursorTracker(start);
     else {
       const timeUs = start.lastRecords === 0 ? clock.wallUs() : start.timeUs;
-      const isTail = start.lastRecords === 0 && !options.selection?.isNewestFirst;
+      const isTail = start.lastRecords === 0;
       this.#tracker = new CursorTracker({ ...this.#unread(timeUs), ...(isTail && WITH_OPEN) });
     }
   }
@@ -83,14 +83,13 @@ export class PartitionedReader {
    * @throws what `calls.inPartition` returns, or the signal's reason
    */
   async *messages(): AsyncGenerator<MergedMessage> {
-    const { start, selection } = this.#options;
+    const { start } = this.#options;
     let { lastRecords } = "positions" in start ? ({} as ReadStart) : start;
     for (;;) {
       try {
-        const starts =
-          lastRecords && !selection?.isNewestFirst
-            ? await this.#findLast(lastRecords)
-            : this.#starts(lastRecords === undefined ? undefined : { lastRecords });
+        const starts = lastRecords
+          ? await this.#findLast(lastRecords)
+          : this.#starts(lastRecords === undefined ? undefined : { lastRecords });
         lastRecords = undefined;
         // An empty topic leaves no partition to read.
         if (starts.length > 0) yield* merge(this.#options, starts, this.#tracker);

@@ -26,6 +26,7 @@ import {
   CONSUME_STREAM_RESPONSE_RESUME_OFFSET_NUMBER,
   CONSUME_STREAM_RESPONSE_TOPIC_ID_NUMBER,
 } from "../gen/fields.ts";
+import type { KeyOrder } from "../gen/proglog/v1/log_service_pb.ts";
 import type { ReadConsistency, ReadDirection } from "../gen/proglog/v1/record_pb.ts";
 import type { ConsumedRecord } from "./consumed-record.ts";
 import { type CallFailure, isStale } from "./servers.ts";
@@ -48,6 +49,7 @@ export interface ReadCalls {
 
 /** The compiler checks these values against the generated enums, which would bring their library into a page. */
 export const LINEARIZABLE: typeof ReadConsistency.LINEARIZABLE = 1;
+export const ASCENDING: typeof KeyOrder.ASCENDING = 2;
 const NEWEST_FIRST: typeof ReadDirection.NEWEST_FIRST = 2;
 
 /** How long a server may be silent before its connection counts as dead. It is asked for a sign in half the time. */

@@ -2,6 +2,7 @@
 
 import { ByteWriter } from "../../base/bytes.ts";
 import { FUNCTION, STRING } from "../../base/option-names.ts";
+import { ASCENDING } from "../../client-core/reader.ts";
 import { textIn } from "../../client-core/wire.ts";
 import {
   LIST_KEYS_REQUEST_KEY_PREFIX_TAG,
@@ -14,7 +15,6 @@ import {
   LIST_KEYS_RESPONSE_CURSOR_TAG,
   LIST_KEYS_RESPONSE_NEXT_PAGE_TOKEN_TAG,
 } from "../../gen/fields.ts";
-import type { KeyOrder } from "../../gen/proglog/v1/log_service_pb.ts";
 import { selectionOf, toKey } from "../arguments.ts";
 import { checkKnown, invalid, toFlag } from "../input.ts";
 import type { LogError } from "../log-error.ts";
@@ -26,7 +26,6 @@ import { checkLimit, fetchPage, isValid, PAGE_RECORDS_MAX } from "./pages.ts";
 /** The first page of a list without a limit is small, because the caller may need only its first keys. */
 const FIRST_KEYS = 100;
 const SHOWN_CHARACTERS_MAX = 40;
-const ASCENDING: typeof KeyOrder.ASCENDING = 2;
 
 const OPTIONS = {
   ...CALL_OPTIONS,
