@@ -146,10 +146,10 @@ test("the documented React page survives failures behind Vite's proxy, and hidde
       .filter({ hasText: /^Reconnecting: Cannot use topic "payments"/ })
       .waitFor();
     await running.clients().topics.createTopic({ topic: "payments", settings: { partitions: 2 } });
-    await first
-      .getByRole("status")
-      .filter({ hasText: /^Stopped: .*payments/ })
-      .waitFor();
+    const records = [{ key: Buffer.from("ann/1"), value: Buffer.from("in a partition") }];
+    await running.clients().log.produce({ topic: "payments", records });
+    await first.getByText("in a partition").waitFor();
+    assert.equal(await first.locator("form").last().locator("p").count(), 1);
   });
 });
 
