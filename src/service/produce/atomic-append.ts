@@ -22,7 +22,7 @@ export async function appendAtomically(
     id: sharedId ?? keys[0]?.key.join() ?? "",
     appends: [{ ...named, options, records, sharedId }],
     conditions: [],
-    expectations: [{ ...named, keys }],
+    expectations: [{ ...named, keys, field: "expected_keys" }],
   };
   const plan = new CommitPlan(view, planned, context.server.limits);
   const commit = async () => {

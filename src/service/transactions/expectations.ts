@@ -7,12 +7,12 @@ import {
   partitionOfKey,
   topicOfName,
 } from "../../base/partitions.ts";
+import { KIB } from "../../base/units.ts";
 import { waitFor } from "../../base/wait.ts";
 import type { ClusterView } from "../../cluster/cluster-view.ts";
 import type { KeyVersion, UnchangedKeys } from "../../topics/records/appends.ts";
 import { shownKey } from "../../topics/records/partitioning.ts";
 import type { RequestContext } from "../context.ts";
-import { KIB } from "../../base/units.ts";
 import { OBJECT_BYTES, TRANSACTION_PARTITIONS_MAX, UNCHANGED_KEYS_MAX } from "../limits.ts";
 import {
   ATTEMPTS_MAX,
@@ -35,6 +35,8 @@ const PAUSE_STEP_MS = 8;
 
 export interface Expectation extends TopicRequest {
   readonly keys: readonly ExpectedKey[];
+  /** The field of the request that has them, for errors. */
+  readonly field?: string;
 }
 
 interface NamedPartition {
@@ -85,12 +87,12 @@ export class Expectations {
         const home = all ? undefined : places[0]?.name;
         const sought = { topic: expectation.topic, expected, keyNumber, home };
         this.#sought.push(sought);
-        for (const place of places) this.#add(place, sought);
+        for (const place of places) this.#add(place, sought, expectation.field);
       }
     }
   }
 
-  #add(place: NamedPartition, sought: Sought): void {
+  #add(place: NamedPartition, sought: Sought, field = "expectations"): void {
     const search = this.#searches.get(place.partitionId) ?? { ...place, sought: [] };
     search.sought.push(sought);
     this.#searches.set(place.partitionId, search);
@@ -98,7 +100,7 @@ export class Expectations {
     const isWithin = this.#searches.size <= TRANSACTION_PARTITIONS_MAX;
     if (isWithin && this.#conditionCount <= UNCHANGED_KEYS_MAX) return;
     throw fieldError(
-      "expectations",
+      field,
       `at most ${UNCHANGED_KEYS_MAX} keys can be expected, in at most ${TRANSACTION_PARTITIONS_MAX} partitions. In a topic that is partitioned by client, a key counts in every partition unless you name one`,
     );
   }

@@ -94,8 +94,10 @@ export const WEBHOOKS: Feature = {
       for (const [index, delivery] of batch.entries()) {
         const { sent } = delivery;
         const duplicate = value.duplicateRecords.find((one) => one.index === index);
+        const own = value.records[index];
+        const chosen = own?.partition ?? value.partition;
         if (duplicate === undefined) {
-          world.ledger.acknowledge(sent, next, value.partition);
+          world.ledger.acknowledge(sent, Number(own?.offset ?? next), chosen);
           world.count("record with an ID appended");
           next += 1;
           continue;
@@ -104,7 +106,7 @@ export const WEBHOOKS: Feature = {
         const offset = Number(duplicate.offset);
         const histories = world.witness
           .named(topic, sent.sentUs)
-          .filter(({ partition }) => partition === value.partition);
+          .filter(({ partition }) => partition === chosen);
         if (histories.some((history) => mayHave(history, offset, (e) => isOfEvent(e, delivery)))) {
           world.count("duplicate ID reported");
           if (histories.some((history) => isEvicted(history, offset)))
