@@ -1,8 +1,10 @@
+import { concat } from "../../base/bytes.ts";
 import { elementAt } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import { firstNotBefore } from "../../base/search.ts";
 import { KIB } from "../../base/units.ts";
 import { waitFor } from "../../base/wait.ts";
+import { sha256 } from "../../platform/sha256.ts";
 import { KEY_INDEX_OFF } from "../../topics/definitions/settings.ts";
 import { UNKNOWN, type WaitForIndex } from "../../topics/keys/key-query.ts";
 import { SEARCH_MS_MAX } from "../../topics/keys/keyed-records.ts";
@@ -24,9 +26,14 @@ import type { MeasuredRun } from "./slices.ts";
 /** A page token has room for this much of a key. */
 const SORT_KEY_BYTES_MAX = 8 * KIB;
 
-/** The bytes that decide the place of the first record of a run. */
+/**
+ * The bytes that decide the place of the first record of a run. A hash replaces the end of a longer key, because a list takes
+ * equal bytes for one key.
+ */
 export function sortKeyOf(run: RecordRun): Uint8Array {
-  return keyOfFirst(run).bytes.subarray(0, SORT_KEY_BYTES_MAX);
+  const key = keyOfFirst(run).bytes;
+  if (key.length <= SORT_KEY_BYTES_MAX) return key;
+  return concat([key.subarray(0, SORT_KEY_BYTES_MAX), sha256(key)]);
 }
 
 /** The keys above `after` and below `until`. An empty bound excludes nothing. */

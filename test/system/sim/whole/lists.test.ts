@@ -5,6 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { parseCursor } from "../../../../src/base/cursor.ts";
+import { KIB } from "../../../../src/base/units.ts";
 import {
   KeyOrder,
   type ListKeysRequestSchema,
@@ -111,6 +112,20 @@ for (const partitions of [1, 2, 24])
         pageSize: 5,
       });
       assert.deepEqual(bounded.map(keysOf), inPages(sorted.slice(4, -3), 5));
+    }));
+
+for (const partitions of [1, 4])
+  test(`${partitions} partitions list each key once that is too long for a page token`, () =>
+    simulated(partitions, 1, async (world) => {
+      const [topic, stem] = ["keys", "k".repeat(8 * KIB)];
+      await create(world, topic, partitions);
+      const ends = ["", "a", "b", "c", "d", "e".repeat(KIB)];
+      for (const end of ends) await append(world, topic, stem + end, end);
+      for (const key of ["a", "z"]) await append(world, topic, key, "short");
+      for (const pageSize of [1, 3, 100]) {
+        const values = (await pagesOf(world, { topic, pageSize, ...ASCENDING })).flatMap(valuesOf);
+        assert.deepEqual([values.shift(), values.pop(), values.sort()], ["short", "short", ends]);
+      }
     }));
 
 test("a page of large records ends at its size, and loses none", () =>
