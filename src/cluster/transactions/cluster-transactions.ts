@@ -42,12 +42,10 @@ export interface ClusterTransactions {
   ): Promise<Committed>;
   /**
    * Commits a transaction that nobody will retry, from any server. It leaves out the records that repeat an ID.
+   * @returns undefined if the proposal of the commit failed, but was applied after all
    * @throws as {@link commit}
    */
-  commitOnce(
-    parts: readonly TransactionPart[],
-    writer: string | undefined,
-  ): Promise<NonNullable<Committed>>;
+  commitOnce(parts: readonly TransactionPart[], writer: string | undefined): Promise<Committed>;
 }
 
 /** What a transaction does in one partition. */

@@ -120,9 +120,7 @@ export class Transactions implements ClusterTransactions {
     const transaction = { id, writer, firstAttemptMs: undefined };
     // The delegation would report the same failure with an unknown outcome.
     await this.calls.awaitLeader(coordinatorId);
-    const committed = await this.#native.delegation.send(coordinatorId, transaction, parts);
-    assert(committed !== undefined, "A transaction with a new ID was committed before");
-    return committed;
+    return await this.#native.delegation.send(coordinatorId, transaction, parts);
   }
 
   /** @throws NOT_LEADER */

@@ -32,7 +32,15 @@ export async function appendAtomically(
   };
   const committing = untilChecked({ ...planned, id: `${context.startMs}` }, context, commit);
   auditDeletions(topic.name, request, committing, context);
-  const placed = plan.recordsOf(await committing);
+  const committed = await committing;
+  const placed = committed === undefined ? [] : plan.recordsOf(committed);
+  if (placed.length === 0) {
+    throw new ProglogError(
+      "TRANSACTION_PENDING",
+      `Cannot report the offsets of a batch for topic "${topic.name}": it has been appended, but its commit was interrupted`,
+      { metadata: { topic: topic.name, outcome: "unknown" } },
+    );
+  }
   const { offset, partition = 0 } = describedOf(placed);
   const partitionId = transactions.partitionIdOf(partitionName(topic.name, partition)) ?? 0;
   try {
