@@ -24,7 +24,7 @@ export class PartitionedReader {
             this.#tracker = new CursorTracker(start);
         else {
             const timeUs = start.lastRecords === 0 ? clock.wallUs() : start.timeUs;
-            const isTail = start.lastRecords === 0 && !options.selection?.isNewestFirst;
+            const isTail = start.lastRecords === 0;
             this.#tracker = new CursorTracker({ ...this.#unread(timeUs), ...(isTail && WITH_OPEN) });
         }
     }
@@ -41,11 +41,11 @@ export class PartitionedReader {
      * @throws what `calls.inPartition` returns, or the signal's reason
      */
     async *messages() {
-        const { start, selection } = this.#options;
+        const { start } = this.#options;
         let { lastRecords } = "positions" in start ? {} : start;
         for (;;) {
             try {
-                const starts = lastRecords && !selection?.isNewestFirst
+                const starts = lastRecords
                     ? await this.#findLast(lastRecords)
                     : this.#starts(lastRecords === undefined ? undefined : { lastRecords });
                 lastRecords = undefined;

@@ -6,6 +6,7 @@ import { isStale } from "./servers.js";
 import { encodeDuration } from "./wire.js";
 /** The compiler checks these values against the generated enums, which would bring their library into a page. */
 export const LINEARIZABLE = 1;
+export const ASCENDING = 2;
 const NEWEST_FIRST = 2;
 /** How long a server may be silent before its connection counts as dead. It is asked for a sign in half the time. */
 const SILENCE_MS_MIN = 2_000;

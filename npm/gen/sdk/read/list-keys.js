@@ -2,6 +2,7 @@
 /** The code of `listKeys`, which is loaded on first use. */
 import { ByteWriter } from "../../base/bytes.js";
 import { FUNCTION, STRING } from "../../base/option-names.js";
+import { ASCENDING } from "../../client-core/reader.js";
 import { textIn } from "../../client-core/wire.js";
 import { selectionOf, toKey } from "../arguments.js";
 import { checkKnown, invalid, toFlag } from "../input.js";
@@ -11,7 +12,6 @@ import { checkLimit, fetchPage, isValid, PAGE_RECORDS_MAX } from "./pages.js";
 /** The first page of a list without a limit is small, because the caller may need only its first keys. */
 const FIRST_KEYS = 100;
 const SHOWN_CHARACTERS_MAX = 40;
-const ASCENDING = 2;
 const OPTIONS = {
     ...CALL_OPTIONS,
     keyPrefix: 1,

@@ -306,6 +306,8 @@ pub struct ConsumeRequest {
     pub require_uncompacted: bool,
     #[prost(string, tag = "17")]
     pub cursor: ::prost::alloc::string::String,
+    #[prost(bool, tag = "20")]
+    pub one_partition: bool,
     #[prost(oneof = "consume_request::Start", tags = "2, 3, 4")]
     pub start: ::core::option::Option<consume_request::Start>,
     #[prost(oneof = "consume_request::End", tags = "18, 19")]
@@ -385,6 +387,10 @@ pub struct ConsumeStreamRequest {
     pub require_uncompacted: bool,
     #[prost(string, tag = "17")]
     pub cursor: ::prost::alloc::string::String,
+    #[prost(bool, tag = "20")]
+    pub one_partition: bool,
+    #[prost(uint32, repeated, tag = "21")]
+    pub partitions: ::prost::alloc::vec::Vec<u32>,
     #[prost(oneof = "consume_stream_request::Start", tags = "2, 3, 4")]
     pub start: ::core::option::Option<consume_stream_request::Start>,
     #[prost(oneof = "consume_stream_request::End", tags = "18, 19")]
@@ -454,6 +460,8 @@ pub struct GetLatestRequest {
     pub topic_id: u64,
     #[prost(int32, tag = "8")]
     pub max_bytes: i32,
+    #[prost(bool, tag = "20")]
+    pub one_partition: bool,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -516,6 +524,8 @@ pub struct ListKeysRequest {
     pub order: i32,
     #[prost(bytes = "vec", tag = "13")]
     pub start_after: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bytes = "vec", tag = "14")]
+    pub end_before: ::prost::alloc::vec::Vec<u8>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -723,7 +733,7 @@ pub mod log_service_client {
         /// It returns once the batch is committed, and the response reports the durability
         /// achieved. If `producer` identifies the batch as a retry, the original response is
         /// returned. Otherwise the server checks `fencing_token`, `producer`,
-        /// `expected_next_offset` and `unchanged_keys`, in that order, against the state of the
+        /// `expected_next_offset`, `unchanged_keys` and `expected_keys`, in that order, against the
         /// topic immediately before the batch. If every record repeats an ID (see RecordOptions),
         /// the batch is reported as a duplicate, and only `producer` is checked.
         ///
@@ -872,7 +882,13 @@ pub mod log_service_client {
         /// `cursor` received. A newest-first stream closes with OK after the earliest
         /// retained record.
         ///
+        /// The backlog of several partitions is merged by append time. A partition that has caught up
+        /// does not delay the others. The stream includes partitions that are added while it is open,
+        /// unless the request has an offset or `topic_id`. Its next message then has the new `topic_id`.
+        ///
         /// Errors:
+        /// - FAILED_PRECONDITION (PARTITION_REQUIRED): the topic has grown, and the request has an offset
+        ///   or the topic's ID, or continues the list of one partition.
         /// - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): as for Consume, and also when retention removes
         ///   records before a slow reader reaches them. Records are never skipped silently.
         /// - UNAVAILABLE (DRAINING)
@@ -971,16 +987,24 @@ pub mod log_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// DeleteKeys appends a tombstone for a key, or for each key with a prefix, in every partition
-        /// that has it, and cancels the unfinished jobs of those keys. It needs the `delete` permission
-        /// on the keys. It is not atomic, and it is safe to repeat.
+        /// that has it. That includes keys that a list omits although they have data: HTTP streams without
+        /// records, keys of which only jobs remain, and keys whose last tombstone has not erased them.
+        /// It needs the `delete` permission on the keys.
         ///
-        /// It works until shortly before its deadline, or for a minute if it has none.
+        /// It then cancels the unfinished jobs that precede a tombstone of their key, in all consumer
+        /// groups, as CancelJob with `include_running` does. It never cancels a tombstone.
+        ///
+        /// It is not atomic, and it is safe to repeat. It works until shortly before its deadline, or for
+        /// a minute if it has none. If an error's metadata has a `resumeToken`, pass it in the next
+        /// request. The metadata then also has `keyCount` and `jobCount` so far. With `outcome: unknown`,
+        /// keys may have been deleted, and the counts are lower bounds.
         ///
         /// Errors:
-        /// - UNAVAILABLE (DELETION_PENDING, ERASURE_PENDING): the time has run out. Repeat the request
-        ///   with the metadata's `resumeToken`. The metadata also has `keyCount` and `jobCount` so far.
+        /// - UNAVAILABLE (DELETION_PENDING, ERASURE_PENDING): the time has run out. Repeat the request.
         /// - FAILED_PRECONDITION (ERASURE_OFF): `erase` is set, but the topic keeps the histories of
         ///   deleted keys.
+        /// - RESOURCE_EXHAUSTED (JOB_CHANGES_FULL): a partition's keys are deleted, but it cannot cancel
+        ///   more queued jobs until its consumer groups have caught up.
         pub async fn delete_keys(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteKeysRequest>,
