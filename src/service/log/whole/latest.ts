@@ -1,12 +1,16 @@
-import { elementAt } from "../../../base/errors.ts";
+import { elementAt, ProglogError } from "../../../base/errors.ts";
 import { forEachOf } from "../../../base/for-each.ts";
 import { allPartitions, partitionOfKey } from "../../../base/partitions.ts";
 import { KIB } from "../../../base/units.ts";
-import { offsetNeedsPartition } from "../../../topics/records/partitioning.ts";
+import {
+  metadataOf,
+  offsetNeedsPartition,
+  type PartitionedTopic,
+} from "../../../topics/records/partitioning.ts";
 import type { RecordRun } from "../../../topics/records/reads.ts";
 import { isTombstone } from "../../../topics/records/record.ts";
 import { OBJECT_BYTES, toCount } from "../../limits.ts";
-import { partitionOfKeys } from "../../routing/partition-choice.ts";
+import { type ChosenPartition, partitionOfKeys } from "../../routing/partition-choice.ts";
 import type { WholeOperation, WholeTopic } from "../../whole-topic.ts";
 import { checkNoEmptyKey, type LatestRequest, type LatestResult, READ_LATEST } from "../latest.ts";
 import { emptySlice, PARTITION_FIELD_BYTES } from "../slices.ts";
@@ -40,15 +44,35 @@ export interface WholeLatestResult extends LatestResult {
 /** {@link READ_LATEST} for the keys of any partitions (ADR 106). */
 export const GET_LATEST: WholeOperation<LatestRequest, WholeLatestResult> = {
   ...READ_LATEST,
+  partitionOf: partitionOfLookUp,
   async serveWhole(whole, request) {
     checkNoEmptyKey(request.keys);
     if (request.readOffset !== undefined) {
-      if (whole.topic.isByKey) partitionOfKeys(request.keys, whole.topic);
+      if (whole.topic.isByKey) partitionOfLookUp(request, whole.topic);
       throw offsetNeedsPartition(whole.topic);
     }
     return await new WholeLookUp(whole, request).run();
   },
 };
+
+/**
+ * A response from several snapshots has the `read_offset` 0. A caller that passes it on for the remaining keys would find no
+ * records if they happen to share a partition.
+ * @throws KEYS_SPAN_PARTITIONS, PARTITION_REQUIRED
+ */
+function partitionOfLookUp(
+  { keys, readOffset, topicId }: LatestRequest,
+  topic: PartitionedTopic,
+): ChosenPartition {
+  const partition = partitionOfKeys(keys, topic);
+  if (Number(readOffset) !== 0 || (topicId && topicId !== topic.id)) return partition;
+  throw new ProglogError(
+    "KEYS_SPAN_PARTITIONS",
+    `Cannot read keys of topic "${topic.name}" as of offset 0: a look-up in several partitions has no common snapshot. ` +
+      "Omit read_offset, or pass the read_offset and topic_id of one partition's snapshot",
+    { metadata: metadataOf(topic) },
+  );
+}
 
 interface Part {
   readonly partition: number;

@@ -41,6 +41,12 @@ test("a look-up returns each key's record with its partition, and the snapshots"
       ],
     );
     await failsWith(log.getLatest({ ...request, readOffset: 1n }), "KEYS_SPAN_PARTITIONS");
+    // The rest of the keys may have one partition, in which the offset 0 would select no records.
+    const rest = { topic: "events", keys: [bytes(keyIn(4))], readOffset };
+    for (const id of [0n, topicId])
+      await failsWith(log.getLatest({ ...rest, topicId: id }), "KEYS_SPAN_PARTITIONS");
+    const empty = { ...rest, keys: [bytes(keyIn(2))], topicId: snapshots[1]?.topicId ?? 0n };
+    assert.equal((await log.getLatest(empty)).partition, 2);
     await failsWith(log.getLatest({ ...request, onePartition: true }), "KEYS_SPAN_PARTITIONS");
     await failsWith(log.getLatest({ ...request, topicId: topicId + 99n }), "TOPIC_REPLACED");
     const withEmpty = { ...request, keys: [...request.keys, bytes("")] };
