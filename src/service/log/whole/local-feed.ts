@@ -48,6 +48,7 @@ export class LocalFeed implements Feed, WaitingReader {
     this.#positions = positions;
     this.#listener = listener;
     this.#moveTo(start.offset);
+    this.#noteEnd();
     replica.usage.tails.add(this);
     if (list !== undefined) replica.usage.liveLists.add(this);
     this.#unsubscribe = replica.freshness.subscribe(() => this.#readAgain());

@@ -34,6 +34,7 @@ export interface MergeSettings extends Pace {
 /** Another server that has served a partition just now, and where the tail begins there. */
 interface RemoteStart extends PartitionPosition {
   readonly server: LeaderPlace;
+  readonly highWatermark: number;
 }
 
 const START: Operation<Selection, TailStart | RemoteStart> = { ...BY_SELECTION, serve: startTail };
@@ -135,7 +136,8 @@ async function findStart(
   const found = await whole.run(START, partition, selection, async (attempt, request) => {
     const { slice, cleanOffset } = await whole.remote.read(attempt, { ...request, ...probe });
     if (!slice.cursor) throw olderServer(attempt);
-    return { server: attempt.leader, offset: slice.resumeOffset, cleanOffset };
+    const { highWatermark, resumeOffset: offset } = slice;
+    return { server: attempt.leader, offset, cleanOffset, highWatermark };
   });
   if (!("server" in found) || selection.start?.at !== "last" || selection.consistency) return found;
   // Only the leader knows the end, but any replica can follow from there.
@@ -176,7 +178,8 @@ async function openRemote(
       endOffset: undefined,
       heartbeatMs,
     });
-    return { slices, context };
+    const highWatermark = starts.values().reduce((sum, start) => sum + start.highWatermark, 0);
+    return { slices, context, highWatermark };
   } catch (thrown) {
     context.end();
     throw thrown instanceof AttemptError ? unansweredError(attempt, thrown) : thrown;

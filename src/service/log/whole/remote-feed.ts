@@ -25,6 +25,8 @@ export interface RemoteStream {
   readonly slices: SliceSource;
   /** The feed ends it. */
   readonly context: PartContext;
+  /** The sum of its partitions' high watermarks when it was opened. */
+  readonly highWatermark: number;
 }
 
 /** Passes the messages of a {@link RemoteStream} to a merged tail, one at a time. */
@@ -57,6 +59,7 @@ export class RemoteFeed implements Feed {
     this.#positions = positions;
     this.#listener = listener;
     this.#onMessage = onMessage;
+    this.#noteEnd(stream.highWatermark);
     void this.#receive();
   }
 
@@ -112,6 +115,11 @@ export class RemoteFeed implements Feed {
     void this.#receive();
   }
 
+  #noteEnd(highWatermark: number): void {
+    this.#positions.endSum += highWatermark - this.#highWatermark;
+    this.#highWatermark = highWatermark;
+  }
+
   /** Never rejects. */
   async #receive(): Promise<void> {
     const { context, slices } = this.#stream;
@@ -123,8 +131,7 @@ export class RemoteFeed implements Feed {
       this.#retainedBytes = first ? memoryOf(first.run) + runBytes + WINDOW_BYTES : 0;
       const refusal = context.retain(this.#retainedBytes);
       if (refusal !== undefined) throw refusal;
-      this.#positions.endSum += slice.highWatermark - this.#highWatermark;
-      this.#highWatermark = slice.highWatermark;
+      this.#noteEnd(slice.highWatermark);
       this.#slice = slice;
       this.#runIndex = 0;
       if (this.#isWaiting) this.#listener.onBehind(this);

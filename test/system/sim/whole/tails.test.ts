@@ -172,6 +172,8 @@ for (const [partitionCount, replicationFactor] of [
         };
         const whole = await open({}).caughtUp();
         assert.deepEqual(whole.values, values);
+        // A reader may take the first high watermark as the end of the topic.
+        assert.equal(whole.messages[0]?.highWatermark, BigInt(all.length));
         let count = 0;
         for (const message of whole.messages) {
           count += message.records.length;
