@@ -6,6 +6,7 @@ import { asksForDelay, useOfKeys } from "../service/access/topic-use.ts";
 import type { RequestContext } from "../service/context.ts";
 import { CONSUME_BYTES_MAX } from "../service/limits.ts";
 import { APPEND } from "../service/log/append.ts";
+import { FIND_KEY_PARTITIONS } from "../service/log/key-partitions.ts";
 import { LOOK_UP } from "../service/log/latest.ts";
 import { READ, type ReadRequest } from "../service/log/read.ts";
 import type { RemoteLog } from "../service/log/remote-log.ts";
@@ -18,7 +19,6 @@ import {
   type ChosenPartition,
   partitionOfKeys,
 } from "../service/routing/partition-choice.ts";
-import { FIND_KEY_PARTITIONS } from "../service/log/key-partitions.ts";
 import { neverForward, type Service } from "../service/service.ts";
 import { GET_BOUNDS, type TopicBounds } from "../service/topics.ts";
 import { ENVELOPE_BYTES_MAX } from "../storage/frame.ts";
@@ -238,7 +238,12 @@ export class StreamLog {
   async findPartitions(place: StreamPlace, context: RequestContext): Promise<number[]> {
     const name = encodeText(place.key);
     const request = { topic: place.topic, keys: [name, stateKeyOf(name)] };
-    return await this.#service.run(onStream(FIND_KEY_PARTITIONS, place), request, context, neverForward);
+    return await this.#service.run(
+      onStream(FIND_KEY_PARTITIONS, place),
+      request,
+      context,
+      neverForward,
+    );
   }
 
   /** The offset of the stream's record with this ID, if the topic remembers it. It appends nothing. */

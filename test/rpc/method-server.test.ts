@@ -11,6 +11,7 @@ import { logService } from "../../src/rpc/log/log-service.ts";
 import { MethodServer } from "../../src/rpc/method-server.ts";
 import { REQUEST_LIMITS } from "../../src/service/limits.ts";
 import { NodeSource } from "../../src/service/node-source.ts";
+import type { Origin } from "../../src/service/origin.ts";
 import { AttemptError } from "../../src/service/routing/errors.ts";
 import { Service } from "../../src/service/service.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
@@ -56,6 +57,7 @@ test("a tail does not keep the message that named its key", () => {
     isHttp2: true,
     isJson: false,
     isOfLibrary: false,
+    origin: { isForwarded: false } as Origin,
   });
   assert.deepEqual([...key], [7, 7, 7]);
   assert.notEqual(key.buffer, body.buffer);

@@ -118,8 +118,9 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
   proglog_log_size_bytes: gauge("Total size of all topic files on this server.", ({ topics }) =>
     sumOf(topics, ({ machine }) => machine.status.diskBytes),
   ),
-  proglog_tails: gauge("Client streams that are tailing a topic on this server, counted once for each partition.", ({ topics }) =>
-    sumOf(topics, ({ handle }) => handle.usage.tails.size),
+  proglog_tails: gauge(
+    "Client streams that are tailing a topic on this server, counted once for each partition.",
+    ({ topics }) => sumOf(topics, ({ handle }) => handle.usage.tails.size),
   ),
   proglog_tail_lag_records: gauge(
     "Largest number of records that any tailing stream on this server has yet to receive.",

@@ -3,6 +3,7 @@ import { findVersions } from "../../topics/key-versions.ts";
 import { NEVER_UNCHANGED, type UnchangedKeys } from "../../topics/records/appends.ts";
 import type { Acknowledgement, Appending, Partition, ProduceBatch } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
+import { PartContext } from "../routing/part-context.ts";
 import {
   ATTEMPTS_MAX,
   type ExpectedKey,
@@ -10,7 +11,6 @@ import {
   mismatchOf,
   tooManyConflicts,
 } from "./expected-keys.ts";
-import { PartContext } from "../routing/part-context.ts";
 import { findChange } from "./narrow-append.ts";
 
 export interface ExpectingBatch extends ProduceBatch {

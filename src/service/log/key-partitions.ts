@@ -11,7 +11,10 @@ export const FIND_KEY_PARTITIONS = operation(
   { ...TO_LEADER, isWrite: false, targetOf: () => undefined },
   async ({ view }, { keys, topic }: KeysRequest, context) => {
     const partitions = allPartitions(view.partitioned(topic)?.partitionCount ?? 0);
-    const found = await new PartitionSweep(view.transactions, topic, context).find(partitions, keys);
+    const found = await new PartitionSweep(view.transactions, topic, context).find(
+      partitions,
+      keys,
+    );
     return partitions.filter((partition) => found.has(partition));
   },
 );

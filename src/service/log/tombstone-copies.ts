@@ -1,5 +1,4 @@
-
-import { allPartitions, } from "../../base/partitions.ts";
+import { allPartitions } from "../../base/partitions.ts";
 import { KIB } from "../../base/units.ts";
 import type { ClusterTransactions } from "../../cluster/transactions/cluster-transactions.ts";
 import { keyOf } from "../../cluster/transactions/parts.ts";

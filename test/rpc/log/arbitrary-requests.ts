@@ -40,7 +40,10 @@ export const produceRequests = fc
       { weight: 3, arbitrary: fc.constant({}) },
       fc.record({ unchangedKeys: keys, unchangedSince: optional(uint64) }),
       fc.record({
-        expectedKeys: fc.array(fc.record({ key: fc.uint8Array({ maxLength: 5 }), lastOffset: optional(uint64) }), { maxLength: 3 }),
+        expectedKeys: fc.array(
+          fc.record({ key: fc.uint8Array({ maxLength: 5 }), lastOffset: optional(uint64) }),
+          { maxLength: 3 },
+        ),
         copyTombstones: fc.boolean(),
       }),
       fc.record({ fencingScope: fc.constantFrom("a", "", "a/b", "a b") }),
