@@ -4,6 +4,7 @@ import { partitionName } from "../base/partitions.ts";
 import { topicNotFound, topicReplaced } from "../topics/definitions/errors.ts";
 import type { PartitionedTopic } from "../topics/records/partitioning.ts";
 import type { RequestContext } from "./context.ts";
+import { CALL_BYTES } from "./limits.ts";
 import type { RemoteLog } from "./log/remote-log.ts";
 import type { NodeSource } from "./node-source.ts";
 import type { Attempt, Operation, TopicRequest } from "./operation.ts";
@@ -97,11 +98,29 @@ export class WholeTopic {
     const own = { ...request, topic: partitionName(topic.name, partition), topicId: topic.id };
     const context = part ?? new PartContext(this.context);
     try {
+      // Parts that need no I/O would otherwise keep the event loop until all requests have read all partitions.
+      const turn = context.budgets.items?.turns.take(CALL_BYTES, context);
+      if (turn !== undefined) await turn;
       return await this.#route(operation, own, context, (attempt) => forward(attempt, own));
     } catch (thrown) {
       throw withMetadata(context.toError(thrown), { partition: `${partition}` });
     } finally {
       if (part === undefined) context.end();
+    }
+  }
+
+  /**
+   * Calls `work` when the memory for items has room for so many parts. Only a few large requests then run at a time, so they
+   * finish instead of all missing their deadlines.
+   * @throws RATE_LIMITED
+   */
+  async reserving<Result>(partCount: number, work: () => Promise<Result>): Promise<Result> {
+    const { items } = this.context;
+    try {
+      await items.reserve(items.bytes + partCount * CALL_BYTES);
+      return await work();
+    } finally {
+      items.release();
     }
   }
 

@@ -81,6 +81,7 @@ class FakeTopic {
           this.heldBytes -= bytes;
         },
       },
+      reserving: (_: number, work: () => unknown) => work(),
       run: (_: unknown, partition: number, part: ListKeysRequest) => this.#read(partition, part),
     } as unknown as WholeTopic;
     let request: ListKeysRequest = {

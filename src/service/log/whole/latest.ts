@@ -51,7 +51,9 @@ export const GET_LATEST: WholeOperation<LatestRequest, WholeLatestResult> = {
       if (whole.topic.isByKey) partitionOfLookUp(request, whole.topic);
       throw offsetNeedsPartition(whole.topic);
     }
-    return await new WholeLookUp(whole, request).run();
+    const { isByKey, partitionCount } = whole.topic;
+    const count = isByKey ? Math.min(partitionCount, request.keys.length) : partitionCount;
+    return await whole.reserving(count, () => new WholeLookUp(whole, request).run());
   },
 };
 

@@ -45,7 +45,8 @@ export interface WholeListResult {
 /** {@link LIST_KEYS} for all partitions of a topic (ADR 106). */
 export const LIST_ALL_KEYS: WholeOperation<ListKeysRequest, ListKeysResult | WholeListResult> = {
   ...LIST_KEYS,
-  serveWhole: async (whole, request) => await new WholeList(whole, request).read(),
+  serveWhole: (whole, request) =>
+    whole.reserving(whole.topic.partitionCount, () => new WholeList(whole, request).read()),
   meterResult(result, meter) {
     meter.use("records", "slice" in result ? result.slice.recordCount : result.records.length);
     return result;
