@@ -15,10 +15,18 @@ import type { Change, RequestContext } from "./context.ts";
 import { KafkaDirectory } from "./kafka/directory.ts";
 import type { RemoteLog } from "./log/remote-log.ts";
 import type { NodeSource } from "./node-source.ts";
-import type { Attempt, Operation, Target, TopicRequest } from "./operation.ts";
+import type {
+  Attempt,
+  Operation,
+  RunStep,
+  SteppedOperation,
+  Target,
+  TopicRequest,
+} from "./operation.ts";
 import { onAllPartitions, type PartitionOutcome } from "./routing/all-partitions.ts";
 import { notLeader } from "./routing/errors.ts";
 import { LeaderSearch, sharedWaitEndMs } from "./routing/leader-search.ts";
+import { PartContext } from "./routing/part-context.ts";
 import {
   checkNotReplaced,
   checkWholeTopic,
@@ -67,7 +75,8 @@ export type Span<Request, Result, Other> = (
 ) => Promise<Other>;
 
 interface AuthorizedCall<Request, Result, Other> {
-  readonly operation: Operation<Request, Result> & Partial<WholeOperation<Request, Result>>;
+  readonly operation: Operation<Request, Result> &
+    Partial<WholeOperation<Request, Result> & SteppedOperation<Request, Result>>;
   readonly request: Request;
   readonly context: RequestContext;
   readonly forward: Forward<Other>;
@@ -88,7 +97,7 @@ interface Failed {
 
 interface SearchOptions {
   /** Set if this server has selected the partition. */
-  readonly partition?: PartitionOfTopic;
+  readonly partition?: PartitionOfTopic | undefined;
   /** The error of an attempt on this server. */
   readonly failed?: Failed | undefined;
   /** When the wait for a leader ends, if the partitions of a request share that. */
@@ -357,12 +366,28 @@ export class Service {
     );
   }
 
+  #stepsOf<Request, Result>(
+    operation: Operation<Request, Result>,
+    whole: RequestContext,
+    target: Target,
+    partition: SearchOptions["partition"],
+    remote: RemoteLog,
+  ): RunStep<Request, Result> {
+    return (request, send) => {
+      const context = new PartContext(whole);
+      context.partition = target;
+      const forward = (attempt: Attempt) => send(remote, attempt);
+      const call = { operation, request, context, forward, span: undefined };
+      return this.#search(call, target, { partition }).finally(() => context.end());
+    };
+  }
+
   async #search<Request, Result, Other>(
     { operation, request, context, forward }: AuthorizedCall<Request, Result, Other>,
     target: Target,
     { partition, failed, waitEndMs }: SearchOptions,
   ): Promise<Result | Other> {
-    const { isWrite, serve } = operation;
+    const { isWrite, serve, serveInSteps } = operation;
     const node = this.#node;
     const search = new LeaderSearch(target, isWrite, context, node.view, waitEndMs);
     return await search.run<Result | Other>(async (found) => {
@@ -370,6 +395,11 @@ export class Service {
       const name = partition?.topic.name ?? target.topic;
       if (node.view.partitioned(name)?.id !== partition?.topic.id) throw topicNotFound(name);
       if (found === undefined) return await serve(node, request, context, search.need);
+      if (serveInSteps && context.meter !== undefined && this.#remote !== undefined) {
+        const runStep = this.#stepsOf(operation, context, target, partition, this.#remote);
+        const inSteps = serveInSteps(node, request, context, runStep);
+        if (inSteps !== undefined) return await inSteps;
+      }
       const leader: Attempt["leader"] = {
         ...found,
         ...(partition && { partitionId: partitionIdOf(partition.topic.id, partition.index) }),

@@ -3,7 +3,7 @@
  *
  * | step | file | what happens |
  * | --- | --- | --- |
- * | 1 | `topic-deletion.ts` | If the keys may be in several partitions, the server that was called sends a part to the leader of each. |
+ * | 1 | `topic-deletion.ts`, `paced-deletion.ts` | If the keys may be in several partitions, or the caller has limits, the server that was called sends parts to the leaders. |
  * | 2 | `partition-deletion.ts`, `deletable-keys.ts` | The leader lists the keys page by page, and appends their tombstones. |
  * | 3 | `topics/jobs/key-jobs.ts` | It cancels the unfinished jobs that precede a tombstone of their key. |
  * | 4 | `cluster/maintenance/immediate-erasure.ts` | On request, it erases the records. |
@@ -11,14 +11,16 @@
  */
 
 import { useOfKeys, useOfPrefix, WHOLE_TOPIC } from "../access/topic-use.ts";
-import { TO_LEADER, withUse } from "../operation.ts";
+import { type SteppedOperation, TO_LEADER, withUse } from "../operation.ts";
 import { partitionOfKeys } from "../routing/partition-choice.ts";
 import type { WholeOperation } from "../whole-topic.ts";
 import type { DeletedCounts, DeleteKeysRequest } from "./deletion-tally.ts";
+import { PacedDeletion } from "./paced-deletion.ts";
 import { PartitionDeletion } from "./partition-deletion.ts";
 import { TopicDeletion } from "./topic-deletion.ts";
 
-export const DELETE_KEYS: WholeOperation<DeleteKeysRequest, DeletedCounts> = {
+export const DELETE_KEYS: WholeOperation<DeleteKeysRequest, DeletedCounts> &
+  SteppedOperation<DeleteKeysRequest, DeletedCounts> = {
   ...withUse(TO_LEADER, ({ erase, selector: { key, isPrefix } }: DeleteKeysRequest) => {
     // An erasure also hurries that of all other deleted keys.
     if (erase) return WHOLE_TOPIC;
@@ -28,5 +30,9 @@ export const DELETE_KEYS: WholeOperation<DeleteKeysRequest, DeletedCounts> = {
     isPrefix ? undefined : partitionOfKeys([key], topic),
   serve: async (node, request, context) =>
     await new PartitionDeletion(node, request, context).run(),
+  serveInSteps: (node, request, context, runStep) =>
+    request.selector.isPrefix
+      ? new PacedDeletion(node, request, context, runStep).run()
+      : undefined,
   serveWhole: async (whole, request) => await new TopicDeletion(DELETE_KEYS, whole, request).run(),
 };

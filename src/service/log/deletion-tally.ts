@@ -26,7 +26,7 @@ export interface DeletedCounts {
   readonly keepsHistory: boolean;
 }
 
-type Position = Pick<Progress, "nextPartition" | "places">;
+type Position = Pick<Progress, "nextPartition" | "places"> & Partial<Pick<Progress, "topicId">>;
 
 export class DeletionTally {
   /** Where the call begins. It has the counts of the earlier calls. */
@@ -140,4 +140,10 @@ export function deletionPending(topic: string, why = "the time of the call is ov
     `The deletion of keys in topic "${topic}" has not finished, because ${why}. Repeat the call with the resumeToken`,
     { metadata: { topic } },
   );
+}
+
+/** The error of a call that cannot begin its next step in time. */
+export function outOfTime(topic: string, { meter }: RequestContext): ProglogError {
+  const isLimited = (meter?.waitMs ?? 0) > 0;
+  return deletionPending(topic, isLimited ? "the caller has reached its rate limit" : undefined);
 }

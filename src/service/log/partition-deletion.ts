@@ -17,7 +17,7 @@ import {
   type DeletedCounts,
   type DeleteKeysRequest,
   DeletionTally,
-  deletionPending,
+  outOfTime,
 } from "./deletion-tally.ts";
 import { requireCommitted } from "./stable-offset.ts";
 import { workEndMs } from "./work-time.ts";
@@ -65,7 +65,7 @@ export class PartitionDeletion {
       if (draining.aborted) throw draining.reason;
       // Every call takes a step, so that even short ones make progress.
       const waitMs = context.meter?.waitMs ?? 0;
-      if (!isFirst && clock.monotonicMs() + waitMs >= this.#endMs) throw deletionPending(named);
+      if (!isFirst && clock.monotonicMs() + waitMs >= this.#endMs) throw outOfTime(named, context);
       // Reads from memory let no other work run.
       if (!isFirst) await pause(clock, waitMs);
       this.#place = await (this.#place.stage < JOBS ? this.#deletePage() : this.#cancelJobs());

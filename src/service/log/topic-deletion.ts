@@ -18,7 +18,7 @@ import {
   type DeletedCounts,
   type DeleteKeysRequest,
   DeletionTally,
-  deletionPending,
+  outOfTime,
 } from "./deletion-tally.ts";
 import { workEndMs } from "./work-time.ts";
 
@@ -72,7 +72,7 @@ export class TopicDeletion {
     await Promise.all(Array.from({ length: PARTS_AT_ONCE }, () => this.#takeParts(resumed)));
     if (this.#failure !== undefined) throw this.#failure;
     if (this.#places.size > 0 || this.#nextPartition < topic.partitionCount)
-      throw deletionPending(named);
+      throw outOfTime(named, context);
     if (!erase || validateOnly) return;
     await this.#whole.each(allPartitions(topic.partitionCount), (partition) => {
       const place = { ...firstPlaceIn(partition), stage: ERASURE };

@@ -6,9 +6,12 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createClient } from "@connectrpc/connect";
+import { elementAt } from "../../../src/base/errors.ts";
 import { failureOf } from "../../../src/cli/client/failure.ts";
 import { Action } from "../../../src/gen/proglog/v1/access_service_pb.ts";
 import { Outcome } from "../../../src/gen/proglog/v1/group_service_pb.ts";
+import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { Partitioning } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { isRunning } from "../../../src/testing/sim-machine.ts";
 import {
@@ -259,3 +262,35 @@ test("a repeated call completes a deletion whose leader was killed, at any momen
       assert.deepEqual(await queue.work(), ["bob=1"]);
     });
 });
+
+test("the rate limit applies at every server, and counts each key once", () =>
+  simulated(7, 1, async (world) => {
+    const { access, log, topics } = world.rpc;
+    await topics.createTopic({ ...TOPIC, settings: { replicationFactor: 1 } });
+    const { secret } = await access.createToken({
+      name: "eraser",
+      grants: [{ actions: [Action.DELETE], topic: TOPIC.topic }],
+      limits: { recordsPerSecond: 1_000n },
+    });
+    const records = Array.from({ length: 8_000 }, (_, at) => ({ key: Buffer.from(`ann/${at}`) }));
+    const logs = world.cluster.machines.map(({ address }, at) => {
+      const host = world.cluster.addHost(`eraser-${at}`);
+      return createClient(LogService, host.connection(`http://${address}`, secret).transport);
+    });
+    for (const [at, limited] of logs.entries()) {
+      await log.produce({ ...TOPIC, records });
+      // This client would measure `timeoutMs` on the real clock.
+      const { message, metadata } = await limited
+        .deleteKeys(ANN, { headers: { "grpc-timeout": "2S" } })
+        .then(succeeded, failureOf);
+      assert.match(message, /rate limit/);
+      const { keyCount, outcome, resumeToken = "" } = metadata;
+      assert.ok(Number(keyCount) <= 4_000 && outcome === "unknown", JSON.stringify(metadata));
+      await world.sleep(3_000);
+      const next = elementAt(logs, (at + 1) % logs.length);
+      const done = await next.deleteKeys({ ...ANN, resumeToken, erase: true });
+      assert.equal(done.keyCount, 8_000n);
+      await world.sleep(2_000);
+      assert.equal((await next.deleteKeys(ANN)).keyCount, 0n);
+    }
+  }));
