@@ -16,7 +16,7 @@
  */
 
 import type { Abortable } from "../../base/abortable.ts";
-import { assert, ProglogError, withOutcome } from "../../base/errors.ts";
+import { assert, ProglogError, withMetadata, withOutcome } from "../../base/errors.ts";
 import { parsePartitionName } from "../../base/partitions.ts";
 import { refusalError, refuse } from "../../topics/definitions/errors.ts";
 import type { TransactionSettlement } from "../../topics/groups/commands.ts";
@@ -158,7 +158,9 @@ export class NativeCoordinator {
     const append = async (part: TransactionPart) => {
       assert(!used.includes(part.partitionId), "A transaction appends twice to one partition");
       used.push(part.partitionId);
-      const { repeated, ...result } = await this.#append(part, { key, writer });
+      const { repeated, ...result } = await this.#append(part, { key, writer }).catch(
+        (thrown: unknown) => Promise.reject(this.#withPartition(thrown, part)),
+      );
       const isEmpty = repeated.length === part.records.length;
       committed.set(part.partitionId, isEmpty ? { ...result, ...EMPTY_RANGE } : result);
       if (repeated.length > 0) repeatingId ??= part.partitionId;
@@ -187,6 +189,13 @@ export class NativeCoordinator {
       propose(coordinator, { ...command, partitionIds: used, settlement }, "done", caller);
     await (settlement ? coordinator.handle.groups.settleBy(settlement.group, decide) : decide());
     return committed;
+  }
+
+  /** The number of a refused record counts within its part, so the error must say which part that is. */
+  #withPartition(thrown: unknown, { partitionId }: TransactionPart): unknown {
+    if (!(thrown instanceof ProglogError && "recordNumber" in thrown.metadata)) return thrown;
+    const topic = this.#node.catalogue.state.byId(partitionId)?.name;
+    return topic === undefined ? thrown : withMetadata(thrown, { topic });
   }
 
   /** @param repeatingId a partition in which a record repeats an ID @throws DUPLICATE_RECORD */

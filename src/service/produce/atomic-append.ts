@@ -1,4 +1,4 @@
-import { ProglogError } from "../../base/errors.ts";
+import { hasReason, ProglogError } from "../../base/errors.ts";
 import { partitionName } from "../../base/partitions.ts";
 import type { AppendRequest } from "../log/append.ts";
 import { auditDeletions } from "../log/deleted-keys.ts";
@@ -32,7 +32,12 @@ export async function appendAtomically(
   };
   const committing = untilChecked({ ...planned, id: `${context.startMs}` }, context, commit);
   auditDeletions(topic.name, request, committing, context);
-  const committed = await committing;
+  const committed = await committing.catch((thrown: unknown) => {
+    if (!hasReason(thrown, "TRANSACTIONS_DISABLED")) throw plan.renumbered(thrown);
+    const why = "A batch with expected_keys needs one if it can involve several partitions";
+    const { message, metadata, reason } = thrown;
+    throw new ProglogError(reason, `${message}. ${why}`, { metadata });
+  });
   const placed = committed === undefined ? [] : plan.recordsOf(committed);
   if (placed.length === 0) {
     throw new ProglogError(

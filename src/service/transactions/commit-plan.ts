@@ -25,6 +25,7 @@ import type { ProduceBatch } from "../../topics/topics.ts";
 import { type RequestLimits, TRANSACTION_PARTITIONS_MAX } from "../limits.ts";
 import { isDerivedId } from "../log/idempotency-key.ts";
 import type { PlacedRecord } from "../log/produced.ts";
+import { renumbered } from "../log/sub-batch.ts";
 import type { TopicRequest } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import { partitionOfKeys } from "../routing/partition-choice.ts";
@@ -141,6 +142,21 @@ export class CommitPlan {
 
   nameOf(partitionId: number): string {
     return this.#parts.get(partitionId)?.name ?? "";
+  }
+
+  /** An error about a record of a part, with the number that the record has in its append. */
+  renumbered(thrown: unknown): unknown {
+    if (!(thrown instanceof ProglogError)) return thrown;
+    const part = [...this.#parts.values()].find(({ name }) => name === thrown.metadata["topic"]);
+    const numbers = (part?.records ?? []).map((record) => {
+      let number = this.#indexes.get(record) ?? 0;
+      for (const { records } of this.#request.appends) {
+        if (number < records.count) break;
+        number -= records.count;
+      }
+      return number;
+    });
+    return renumbered(thrown, numbers);
   }
 
   /** The result of each record, in the order of the request. It is empty unless all are known. */

@@ -115,7 +115,7 @@ export const COMMIT: Operation<CommitRequest, CommitResult> = {
       node.view.transactions.commit(topic.info.id, transaction, context),
     );
     for (const append of request.appends) auditDeletions(append.topic, append, committing, context);
-    const committed = await committing;
+    const committed = await committing.catch((thrown) => Promise.reject(plan.renumbered(thrown)));
     if (committed === undefined) return undefined;
     const written = [...committed].filter(([, part]) => hasRecords(part));
     const ranges = written.map(([partitionId, { firstOffset, lastOffset }]) => {

@@ -272,6 +272,30 @@ test("expected keys of several partitions are atomic, and aborted records do not
     assert.ok(next.firstOffset > (version ?? 0n) + 1n);
   }));
 
+test("a refusal within a transaction names the record of the request, and why a batch needs one", () =>
+  simulated(5, 1, async (world) => {
+    const { log, transactions } = clientsAt(world, elementAt(world.cluster.machines, 0).address);
+    const topic = "events";
+    const small = [record(keyIn(1)), record(keyIn(2)), record(keyIn(1))];
+    const records = [...small, record(keyIn(2), "x".repeat(2 ** 20))];
+    const expectedKeys = [expect(keyIn(3))];
+    const appends = [small, records].map((records) => ({ topic, records }));
+    for (const call of [
+      () => log.produce({ topic, records, expectedKeys }),
+      () => transactions.commit({ id: "1", appends }),
+      () => transactions.commit({ id: "2", appends: appends.slice(1) }),
+    ]) {
+      const { reason, recordNumber } = await failure(call());
+      assert.deepEqual([reason, recordNumber], ["RECORD_TOO_LARGE", "3"]);
+    }
+    await createUsers(world, { transactions: false });
+    await failsWith(
+      log.produce({ topic: "users", records: small, expectedKeys }),
+      "TRANSACTIONS_DISABLED",
+      /expected_keys/,
+    );
+  }));
+
 test("a commit checks its expectations, unless it is a retry or a repeated command", () =>
   simulated(6, 1, async (world) => {
     await createUsers(world);
