@@ -49,12 +49,21 @@ test("a certificate that either side refuses fails a call at once, without an ef
   const { ca, client, stranger } = makeCertificates();
   const connectWith = await mutualServer(t);
   const own = { cert: client.cert, key: client.key };
-  const refused = { code: "unauthenticated", mayBeDone: false, message: /TLS handshake failed/ };
+  const refused = {
+    code: "unauthenticated",
+    mayBeDone: false,
+    message: /TLS handshake failed.*tls\.ca/,
+  };
   for (const tls of [own, { ...own, ca: stranger.cert }])
     await assert.rejects(connectWith(tls).topic("default").append("a"), refused);
   // A server may close the connection without an alert.
   for (const tls of [{ ca }, { ca, cert: stranger.cert, key: stranger.key }])
     await assert.rejects(createAdmin(connectWith(tls)).listTopics(), { name: "LogError" });
+  const foreign = connectWith({ ca, cert: stranger.cert, key: stranger.key });
+  await assert.rejects(
+    createAdmin(foreign).listTopics(),
+    /TLS handshake failed|rejected tls\.cert/,
+  );
 });
 
 test("an option that cannot work is refused with its cause", () => {
