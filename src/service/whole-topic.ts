@@ -4,7 +4,7 @@ import { partitionName } from "../base/partitions.ts";
 import { topicNotFound, topicReplaced } from "../topics/definitions/errors.ts";
 import type { PartitionedTopic } from "../topics/records/partitioning.ts";
 import type { RequestContext } from "./context.ts";
-import { CALL_BYTES } from "./limits.ts";
+import { CALL_BYTES, OBJECT_BYTES } from "./limits.ts";
 import type { RemoteLog } from "./log/remote-log.ts";
 import type { NodeSource } from "./node-source.ts";
 import type { Attempt, Operation, TopicRequest } from "./operation.ts";
@@ -40,6 +40,8 @@ export class WholeTopic {
   readonly context: RequestContext;
   readonly remote: RemoteLog;
   readonly #route: Route;
+  /** The memory of the objects of one part. It decides how many parts begin in one turn of the event loop. */
+  #partBytes = CALL_BYTES;
 
   constructor(
     topic: PartitionedTopic,
@@ -99,7 +101,7 @@ export class WholeTopic {
     const context = part ?? new PartContext(this.context);
     try {
       // Parts that need no I/O would otherwise keep the event loop until all requests have read all partitions.
-      const turn = context.budgets.items?.turns.take(CALL_BYTES, context);
+      const turn = context.budgets.items?.turns.take(this.#partBytes, context);
       if (turn !== undefined) await turn;
       return await this.#route(operation, own, context, (attempt) => forward(attempt, own));
     } catch (thrown) {
@@ -112,10 +114,16 @@ export class WholeTopic {
   /**
    * Calls `work` when the memory for items has room for so many parts. Only a few large requests then run at a time, so they
    * finish instead of all missing their deadlines.
+   * @param itemCount the items of each part, such as its keys
    * @throws RATE_LIMITED
    */
-  async reserving<Result>(partCount: number, work: () => Promise<Result>): Promise<Result> {
+  async reserving<Result>(
+    partCount: number,
+    work: () => Promise<Result>,
+    itemCount = 0,
+  ): Promise<Result> {
     const { items } = this.context;
+    this.#partBytes = CALL_BYTES + itemCount * OBJECT_BYTES;
     try {
       await items.reserve(items.bytes + partCount * CALL_BYTES);
       return await work();

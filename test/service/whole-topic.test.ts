@@ -20,23 +20,23 @@ import { SimClock } from "../../src/testing/sim-clock.ts";
 // Goal: many requests for all partitions leave the event loop to other calls, and only some of them hold memory at a time.
 // Method: the partitions are empty and answer without I/O. A turn of the event loop ends when the clock advances.
 
-const CALL_COUNT = 30;
+const WORKING_MAX = 15;
 const TOPIC = { name: "t", id: 1, partitionCount: PARTITION_COUNT_MAX, isByKey: false };
 const REQUEST = {
   topic: "t",
   sizes: { measure: measureStored, answerBytesMax: 1_000 },
   selector: { key: EMPTY_BYTES, isPrefix: true },
-  keys: [Uint8Array.of(1)],
   pageSize: 0,
   bytesMax: 0,
 };
-const EMPTY = { slice: emptySlice(0, 0), slices: [emptySlice(0, 0)], readOffset: 0, before: 0 };
+const EMPTY = { slice: emptySlice(0, 0), readOffset: 0, before: 0 };
 
-for (const [name, { serveWhole }] of [
-  ["lists", LIST_ALL_KEYS],
-  ["look-ups", GET_LATEST],
+for (const [name, { serveWhole }, keyCount, callCount, partsMax] of [
+  ["lists", LIST_ALL_KEYS, 0, 30, 200],
+  ["look-ups", GET_LATEST, 1, 30, 200],
+  ["look-ups of many keys", GET_LATEST, 1_000, 1, 10],
 ] as const)
-  test(`${name} of 1,024 partitions take turns`, async () => {
+  test(`${name} in 1,024 partitions take turns`, async () => {
     const clock = new SimClock();
     const server = {
       clock,
@@ -45,6 +45,8 @@ for (const [name, { serveWhole }] of [
       limits: REQUEST_LIMITS,
     } as unknown as ServerContext;
     const admission = new Admission(server, undefined);
+    const keys = Array.from({ length: keyCount }, () => Uint8Array.of(1));
+    const result = { ...EMPTY, slices: keys.map(() => EMPTY.slice) };
     const working = new Set<RequestContext>();
     const counts = { done: 0, parts: 0, partsMax: 0, workingMax: 0 };
     const call = async () => {
@@ -58,23 +60,23 @@ for (const [name, { serveWhole }] of [
         counts.parts += 1;
         counts.partsMax = Math.max(counts.partsMax, counts.parts);
         counts.workingMax = Math.max(counts.workingMax, working.add(context).size);
-        return EMPTY as never;
+        return result as never;
       };
       const whole = new WholeTopic(TOPIC as never, {} as never, context, {} as never, route);
       try {
-        await serveWhole(whole, REQUEST as never);
+        await serveWhole(whole, { ...REQUEST, keys } as never);
       } finally {
         working.delete(context);
         context.onClosed();
         counts.done += 1;
       }
     };
-    const calls = Promise.all(Array.from({ length: CALL_COUNT }, call));
-    for (await settle(); counts.done < CALL_COUNT; await settle()) {
+    const calls = Promise.all(Array.from({ length: callCount }, call));
+    for (await settle(); counts.done < callCount; await settle()) {
       counts.parts = 0;
       clock.next();
     }
     await calls;
-    assert.ok(counts.partsMax < PARTITION_COUNT_MAX / 4, `${counts.partsMax} parts in one turn`);
-    assert.ok(counts.workingMax < CALL_COUNT / 2, `${counts.workingMax} calls at a time`);
+    assert.ok(counts.partsMax < partsMax, `${counts.partsMax} parts in one turn`);
+    assert.ok(counts.workingMax < WORKING_MAX, `${counts.workingMax} calls at a time`);
   });

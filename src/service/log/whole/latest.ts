@@ -53,7 +53,8 @@ export const GET_LATEST: WholeOperation<LatestRequest, WholeLatestResult> = {
     }
     const { isByKey, partitionCount } = whole.topic;
     const count = isByKey ? Math.min(partitionCount, request.keys.length) : partitionCount;
-    return await whole.reserving(count, () => new WholeLookUp(whole, request).run());
+    const keysPerPart = request.keys.length / (isByKey ? Math.max(1, count) : 1);
+    return await whole.reserving(count, () => new WholeLookUp(whole, request).run(), keysPerPart);
   },
 };
 
