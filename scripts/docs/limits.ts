@@ -152,8 +152,9 @@ cluster should be within a few milliseconds of each other. See [Run a cluster](.
 | Records in a \`Consume\` response | ${calls.CONSUME_RECORDS_DEFAULT} by default, at most ${calls.CONSUME_RECORDS_MAX} (\`max_records\` in the request) |
 | Size of the records in a \`Consume\` response | ${bytes(calls.CONSUME_BYTES_MAX)}, or less with JSON. A single larger record is still returned. |
 | Time that \`Consume\` waits for a record | ${time(calls.CONSUME_WAIT_MS_MAX)} |
+| \`last_records\` in a partitioned topic | No limit. An oldest-first read has to read that many records before its first response, so prefer a time or a cursor for many or large records. |
 | Keys in a \`GetLatest\` request | ${field("GetLatestRequest", "keys", "list").max} |
-| Bytes of a key prefix that the key index compares | ${INDEXED_KEY_BYTES_MAX}. A longer prefix costs as much as that part of it. |
+| Bytes of a key prefix that the key index compares | ${INDEXED_KEY_BYTES_MAX}. A longer prefix costs as much as that part of it. In the order of the keys, each page reads all keys that share these bytes with its own. |
 | Subscriptions on one \`Follow\` stream | ${calls.SUBSCRIPTIONS_MAX} |
 | Subscriptions on one server | ${calls.SUBSCRIPTIONS_PER_STREAM_MAX} times \`--streams-max\` |
 | Items in one page of a list | ${calls.PAGE_SIZE_DEFAULT} by default, at most ${calls.PAGE_SIZE_MAX} |

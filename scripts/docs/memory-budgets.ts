@@ -89,6 +89,7 @@ and 1 MiB at these limits. So is the TCP receive buffer of a connection, which h
 
 const REQUEST_RULES = `- **Calls.** A call counts about 7 KiB as a binary RPC or a subscription, 15 KiB as an HTTP stream, 27 KiB in JSON, and 51 KiB
   if it is compressed. Tails, subscriptions and \`GetJob\` can fill three quarters of \`calls\`, and one end user a quarter.
+  A tail of a partitioned topic adds 2 KiB for each partition, so 256 MiB has room for 17 tails of 1,024 partitions.
   A fetch session counts 512 bytes for each partition, and is kept only while the budget is at most a quarter full.
   Consumers continue without one, at a higher cost in CPU time.
 - **Large messages** wait in the order of their arrival, for up to 30 seconds. A slow sender keeps its reservation for at
