@@ -1,5 +1,7 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
+import { BufferPool } from "../../base/buffer-pool.ts";
 import { ByteWriter, readU32, varintSize, viewOf, writeVarint } from "../../base/bytes.ts";
+import { MIB } from "../../base/units.ts";
 import {
   CONSUME_RESPONSE_AT_END_NUMBER,
   CONSUME_RESPONSE_CLEAN_OFFSET_TAG,
@@ -181,8 +183,9 @@ export interface ResponseExtras {
 /** A ConsumeResponse, or a ConsumeStreamResponse: one buffer, envelope included. */
 export function encodeConsumeResponse(slice: RecordSlice, extras: ResponseExtras): Encoded {
   const own = ownRunOf(slice);
-  const bytes =
-    own?.run.bytes ?? new Uint8Array(ENVELOPE_HEADER_BYTES + roomFor(slice) + restBytesOf(slice));
+  const size = own ? 0 : ENVELOPE_HEADER_BYTES + roomFor(slice) + restBytesOf(slice);
+  const pooled = slice.runs[0]?.partition === undefined ? undefined : MERGED_BUFFERS.take(size);
+  const bytes = own?.run.bytes ?? pooled?.bytes ?? new Uint8Array(size);
   let at = ENVELOPE_HEADER_BYTES;
   // Nothing is copied that does not move. The records in the buffer are lost.
   if (own !== undefined) at = moveBodies(bytes, at, own, 0);
@@ -198,7 +201,7 @@ export function encodeConsumeResponse(slice: RecordSlice, extras: ResponseExtras
   };
   if (own !== undefined) return { ...message, onSent: own.run.giveBack };
   for (const { run } of slice.runs) run.giveBack?.();
-  return message;
+  return pooled ? { ...message, onSent: () => pooled.release() } : message;
 }
 
 /** `LatestRecord.record` has the same tag as `ConsumeResponse.records`, which {@link writeConsumed} writes. */
@@ -227,6 +230,9 @@ export function encodeLatestResponse(result: LatestResult): Encoded {
   at = writePartition(bytes, at, GET_LATEST_RESPONSE_PARTITION_TAG, partition);
   return encodedOf(partOf(bytes, 0, at));
 }
+
+/** For the responses that merge partitions, which cannot be made in the buffer of one read. */
+const MERGED_BUFFERS = new BufferPool(2 * MIB, false);
 
 /** The run, if the response can be made in its buffer, as for nearly all that were read from disk. */
 function ownRunOf(slice: RecordSlice): MeasuredRun | undefined {

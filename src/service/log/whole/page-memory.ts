@@ -11,7 +11,7 @@ const FEED_BYTES = 1.5 * KIB;
 const OWN_PAGE_BYTES = KIB / 2;
 
 /** The most that a tail borrows while it has a backlog. */
-const BORROWED_BYTES_MAX = 32 * MIB;
+const BORROWED_BYTES_MAX = 64 * MIB;
 
 const PAGE_BYTES_MIN = 4 * KIB;
 
