@@ -48,6 +48,7 @@ const ALLOWED: Record<string, Record<string, number>> = {
     "src/raft/wasm-partition.ts": 1,
     "src/service/kafka/groups/group-record.ts": 1,
     "src/service/kafka/groups/offset-keeper.ts": 1,
+    "src/service/log/deletion-tally.ts": 1,
     "src/service/node-source.ts": 1,
     "src/storage/open-segments.ts": 2,
     "src/storage/segment-file.ts": 2,
@@ -65,6 +66,7 @@ const ALLOWED: Record<string, Record<string, number>> = {
     "src/topics/keys/key-files.ts": 7,
     "src/topics/keys/key-index.ts": 3,
     "src/topics/keys/key-search.ts": 2,
+    "src/topics/keys/ordered-keys.ts": 1,
   },
   "It only cleans up, or looks for the cause of an error that is reported": {
     "src/archive/stores/directory-store.ts": 1,
