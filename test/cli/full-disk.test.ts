@@ -63,7 +63,11 @@ test("a full disk keeps all jobs, and names the group that holds it to those who
   assert.doesNotMatch(await refusalFor(ofMail), /clicks|abandoned/);
 
   await run("group delete clicks abandoned --yes");
-  await eventually("retention follows", async () => (await run("consume clicks")) === "");
+  await eventually("retention follows", async () => {
+    // A read fails if retention overtakes it.
+    const { code, stdout } = await attempt("consume clicks");
+    return code === 0 && stdout.length === 0;
+  });
   await eventually("the small hold of the other queue is not blamed", async () => {
     const { stdout } = await attempt("cluster status");
     return /is full: free up space/.test(`${stdout}`);

@@ -408,6 +408,7 @@ test("a client that reads its subscriptions slowly is not stuck", async () => {
     share: budget.open(() => {
       evictedCount += 1;
     }),
+    budgets: {},
     retain: () => undefined,
     free: () => {},
     whenAborted: () => () => {},

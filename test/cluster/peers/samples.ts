@@ -1,4 +1,4 @@
-/* A request and a response of every kind in the peer protocols. `released-bytes.json` has them as 0.16.4 sends them. */
+/* A request and a response of every kind in the peer protocols. `released-bytes.json` has them as the first release with each kind sends them. */
 import { readFileSync } from "node:fs";
 import type { CUT_CALLS } from "../../../src/cluster/cuts/messages.ts";
 import type { KAFKA_CALLS } from "../../../src/cluster/kafka/peer-messages.ts";
