@@ -52,7 +52,10 @@ export function tlsFetch(certificates) {
             reject(signal.reason);
             call.destroy();
         });
-        call.on("error", (error) => reject(refusalOf(url, error) ?? error));
+        call.on("error", (error) => {
+            const doubt = call.reusedSocket ? undefined : resetOf(url, error, certificates);
+            reject(refusalOf(url, error) ?? doubt ?? error);
+        });
         call.on("response", (message) => resolve(toResponse(message)));
         call.end(body);
     });
@@ -79,10 +82,24 @@ function toResponse(message) {
 }
 /** The runtimes' errors for a certificate that one side has refused, which ends the connection before any request. */
 const REFUSED = /CERT|UNABLE_TO_VERIFY|alert/i;
+const ADVICE = [
+    [/CERTIFICATE_REQUIRED/, "the server requires a client certificate, so set tls.cert and tls.key"],
+    [/SELF_SIGNED|UNABLE_TO|SIGNATURE/, "set tls.ca to the CA of the server's certificate"],
+];
 function refusalOf(url, cause) {
     if (!REFUSED.test(`${cause.code} ${cause.message}`))
         return undefined;
     const { origin } = new URL(url);
-    const why = `the TLS handshake failed (${cause.code ?? cause.message}); check the option tls`;
+    const code = cause.code ?? cause.message;
+    const advice = ADVICE.find(([pattern]) => pattern.test(code))?.[1] ?? "check the option tls";
+    const why = `the TLS handshake failed (${code}); ${advice}`;
     return new LogError(`Cannot call ${origin}: ${why}`, { code: "unauthenticated", cause });
+}
+/** A server can refuse a client's certificate by closing the new connection without an alert, as it does when it stops. */
+function resetOf(url, cause, { cert }) {
+    if (cert === undefined || (cause.code !== "ECONNRESET" && cause.code !== "EPIPE"))
+        return undefined;
+    const why = `${cause.code}; the server may have rejected tls.cert`;
+    const failed = { code: "unavailable", isRetryable: true, mayBeDone: true, cause };
+    return new LogError(`Cannot call ${new URL(url).origin}: ${why}`, failed);
 }

@@ -1129,7 +1129,7 @@ export type GetLatestRequest = Message<"proglog.v1.GetLatestRequest"> & {
    * If set, the topic is read as of this offset, ignoring records at or after it. This is
    * typically the `read_offset` of an earlier response. The default is the end of the
    * topic, or its stable offset while a transaction is open. The keys must belong to one
-   * partition.
+   * partition. With the name of a partitioned topic, 0 also needs the partition's `topic_id`.
    *
    * @generated from field: optional uint64 read_offset = 3;
    */
@@ -1181,7 +1181,7 @@ export type GetLatestResponse = Message<"proglog.v1.GetLatestResponse"> & {
   /**
    * One result per key, in request order. If there are fewer results than keys, the rest
    * did not fit in the response: request them again. To read them from the same snapshot, pass
-   * its `read_offset`.
+   * `read_offset`, unless there are `snapshots`.
    *
    * @generated from field: repeated proglog.v1.LatestRecord results = 1;
    */
@@ -1616,7 +1616,7 @@ export const KeyOrder = {
 
   /**
    * Ascending order of the keys' bytes. A key that has records in several partitions is listed
-   * once, with the newest. Keys must differ within their first 8 KiB, or some may be omitted.
+   * once, with the newest. Keys that share their first 8 KiB are in no particular order.
    *
    * @generated from enum value: KEY_ORDER_ASCENDING = 2;
    */

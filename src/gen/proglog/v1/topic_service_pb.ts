@@ -1490,7 +1490,8 @@ export const Partitioning = {
   KEY: 1,
 
   /**
-   * Clients choose the partition. Every request with a key must name one.
+   * Clients choose the partition, so a key may have records in several. A Produce that names
+   * the topic selects the partition by the hash of the key.
    *
    * @generated from enum value: PARTITIONING_CLIENT = 2;
    */
