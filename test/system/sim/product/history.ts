@@ -194,12 +194,21 @@ export class TopicHistory {
   }
 
   /** Where a linearizable read of these keys, by default of all, ends at the least. That may be behind an open transaction. */
-  committedEnd(keys?: readonly string[]): number {
-    const { nextOffset, logEndOffset } = this.now;
-    const last = this.between(nextOffset, logEndOffset).findLast(
+  committedEnd(keys?: readonly string[], before = this.now.logEndOffset): number {
+    const { nextOffset } = this.now;
+    const last = this.between(nextOffset, before).findLast(
       ({ key }) => keys?.includes(key) ?? true,
     );
     return last === undefined ? nextOffset : last.offset + 1;
+  }
+
+  /** As {@link committedEnd}, for a read with the default consistency. That may end at an open transaction of Kafka. */
+  defaultEnd(keys?: readonly string[]): number {
+    const { logEndOffset, nextOffset } = this.now;
+    const kafkaOffset = [...this.undecided.keys()].find(
+      (offset) => offset >= nextOffset && !this.nativeOffsets.has(offset),
+    );
+    return this.committedEnd(keys, kafkaOffset ?? logEndOffset);
   }
 
   /** When a replica first applied the record at an offset. */

@@ -86,20 +86,27 @@ async function readAll(
 ): Promise<string | undefined> {
   const { name, partitionCount } = topics[0]?.whole ?? assert.fail();
   const { key } = selection;
+  const keys = key === undefined ? undefined : [key];
   const moments = topics.map((topic) => ({
-    ...topic.now,
-    nextOffset: topic.committedEnd(key === undefined ? undefined : [key]),
+    firstOffset: topic.now.firstOffset,
+    committedEnd: topic.committedEnd(keys),
+    defaultEnd: topic.defaultEnd(keys),
   }));
+  /** The consistency of the last call determines how far the read must get. */
+  let isLinearizable = true;
   const read: { readonly partition: number | undefined; readonly entry: Entry }[] = [];
   let stopCount = 0;
   const consumeFrom = async (from: string): Promise<void> => {
+    const isStream = world.chance(0.3);
+    isLinearizable = isStream || world.chance(0.5);
     const request = {
       topic: selection.partition === undefined ? name : (topics[0]?.name ?? ""),
       key: Buffer.from(key ?? ""),
       cursor: from === "start" ? "" : from,
+      consistency: isLinearizable ? ReadConsistency.LINEARIZABLE : ReadConsistency.UNSPECIFIED,
     };
-    const responses = world.chance(0.3)
-      ? services.log.consumeStream({ ...request, consistency: ReadConsistency.LINEARIZABLE })
+    const responses = isStream
+      ? services.log.consumeStream(request)
       : [await services.log.consume({ ...request, maxRecords: world.pick([20, 1_000]) })];
     let cursor = "";
     let partition: number | undefined;
@@ -117,6 +124,7 @@ async function readAll(
   };
   const readFrom = async (from: string): Promise<void> => {
     if (world.chance(0.4)) return await consumeFrom(from);
+    isLinearizable = true;
     let cursor: string | undefined;
     for await (const record of log.topic(name).read({ ...selection, from })) {
       read.push({ partition: record.partition, entry: fromClient(record) });
@@ -133,7 +141,8 @@ async function readAll(
   if (stray !== undefined)
     world.report(`A read of [${topics}] has a record of partition ${stray.partition}`);
   for (const [at, topic] of topics.entries()) {
-    const { firstOffset, nextOffset } = moments[at] ?? assert.fail();
+    const { firstOffset, committedEnd, defaultEnd } = moments[at] ?? assert.fail();
+    const nextOffset = isLinearizable ? committedEnd : defaultEnd;
     const records = read.flatMap(({ partition, entry }) =>
       partition === topic.partition ? [entry] : [],
     );
