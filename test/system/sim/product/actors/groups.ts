@@ -1,4 +1,3 @@
-import type { LogRecord } from "proglog";
 import { createAdmin } from "proglog/admin";
 import type { Feature } from "../actor-context.ts";
 import { isSame } from "../compare.ts";
@@ -6,12 +5,14 @@ import { describe, type Entry, fromClient, type TopicHistory } from "../history.
 import { KafkaClient } from "../kafka/client.ts";
 import { ShareMember, startAtOldest } from "../kafka/share-member.ts";
 import { GROUP_GAP } from "../keys/counts.ts";
+import { TopicMember } from "./topic-member.ts";
 
 export const GROUP = "workers";
 export const GROUP_TOPICS = ["orders", "accounts"];
 
 /**
- * Members of a consumer group that keep running. One of them may use Kafka's protocol for share groups.
+ * Members of a consumer group that keep running. One names the whole topic in its calls, and one may use Kafka's protocol
+ * for share groups.
  * The group finishes a record, and delivers the next one of its key, only after a member has handled it.
  */
 export const groups = ({ hasShareMember }: { hasShareMember: boolean }): Feature => ({
@@ -20,6 +21,7 @@ export const groups = ({ hasShareMember }: { hasShareMember: boolean }): Feature
     "group record retried",
     "group caught up",
     "group record of a partition handled",
+    "group records settled by the topic's name",
     ...(hasShareMember ? ["group record handled by a share member"] : []),
   ],
   create(world) {
@@ -70,14 +72,23 @@ export const groups = ({ hasShareMember }: { hasShareMember: boolean }): Feature
       return true;
     };
 
-    const handleOwn = async (name: string, record: LogRecord, attempt: number) => {
-      const entry = fromClient(record);
+    const handleOwn = async (
+      name: string,
+      entry: Entry,
+      partition: number | undefined,
+      attempt: number,
+    ) => {
       const isOfTopic = (topic: TopicHistory) =>
-        topic.partition === record.partition &&
+        topic.partition === partition &&
         isSame(entry, topic.deliveredBetween(entry.offset, entry.offset + 1)[0]);
-      if (!(await handle(name, world.witness.named(name).filter(isOfTopic), entry, attempt)))
-        throw new Error("The handler fails");
-      if (record.partition !== undefined) world.count("group record of a partition handled");
+      const isDone = await handle(
+        name,
+        world.witness.named(name).filter(isOfTopic),
+        entry,
+        attempt,
+      );
+      if (isDone && partition !== undefined) world.count("group record of a partition handled");
+      return isDone;
     };
 
     const handleShared = async (topic: TopicHistory, entry: Entry, attempt: number) => {
@@ -103,10 +114,21 @@ export const groups = ({ hasShareMember }: { hasShareMember: boolean }): Feature
       while (!stop.signal.aborted) {
         await world.attempt(() => createAdmin(log).createGroup(name, GROUP));
         await world.attempt(() =>
-          group.run((record, { attempt }) => handleOwn(name, record, attempt), options),
+          group.run(async (record, { attempt }) => {
+            if (!(await handleOwn(name, fromClient(record), record.partition, attempt)))
+              throw new Error("The handler fails");
+          }, options),
         );
         await world.sleep(100, 1_000);
       }
+    };
+
+    const workByName = (topic: string) => {
+      const services = host.services(world.applicationToken);
+      const member = new TopicMember(world, services, { topic, group: GROUP }, (...job) =>
+        handleOwn(topic, ...job),
+      );
+      return world.repeat(100, 1_000, () => member.step());
     };
 
     let working: Promise<unknown> | undefined;
@@ -120,6 +142,7 @@ export const groups = ({ hasShareMember }: { hasShareMember: boolean }): Feature
       },
       async run() {
         working = Promise.all(GROUP_TOPICS.map(work));
+        for (const topic of GROUP_TOPICS) world.spawn(workByName(topic));
         if (!hasShareMember) return;
         const client = new KafkaClient(world, host, world.applicationToken, GROUP_TOPICS);
         const member = new ShareMember(client, GROUP, handleShared);
