@@ -178,7 +178,7 @@ async function openRemote(
       endOffset: undefined,
       heartbeatMs,
     });
-    const highWatermark = starts.values().reduce((sum, start) => sum + start.highWatermark, 0);
+    const highWatermark = [...starts.values()].reduce((sum, start) => sum + start.highWatermark, 0);
     return { slices, context, highWatermark };
   } catch (thrown) {
     context.end();
