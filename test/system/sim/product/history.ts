@@ -126,6 +126,8 @@ export class TopicHistory {
   /** For a restored topic: its archive may lack what the tombstones below this offset have erased in its source. */
   sourceErasedTo = 0;
   sourceUnmarkedTo = 0;
+  /** The unmarked tombstones below this offset may erase under a weaker setting, because a restore's source had `on`. */
+  promisedUnmarkedTo = 0;
   retentionMs = 0;
   /** It was created with Kafka's `LogAppendTime`. */
   showsAppendTime = false;
@@ -278,6 +280,9 @@ export class TopicHistory {
     this.isCompacted ||= source.isCompacted;
     this.sourceErasedTo = Math.min(source.erasedToMax, endOffset);
     this.sourceUnmarkedTo = Math.min(source.unmarkedToMax, endOffset);
+    this.promisedUnmarkedTo = source.hasErasedAll
+      ? endOffset
+      : Math.min(source.promisedUnmarkedTo, endOffset);
     this.plainlyCompactedTo = Math.max(
       this.plainlyCompactedTo,
       Math.min(source.plainlyCompactedTo, endOffset),
@@ -325,7 +330,7 @@ export class TopicHistory {
   /** Whether a read by key or prefix may skip the record, and the record may be canceled if it is delayed. */
   mayBeHidden(entry: Entry): boolean {
     const { logEndOffset } = this.now;
-    const unmarkedTo = this.hasErasedAll ? logEndOffset : 0;
+    const unmarkedTo = this.hasErasedAll ? logEndOffset : this.promisedUnmarkedTo;
     return this.hasErasedKeys && this.#isDeletedBelow(entry, logEndOffset, unmarkedTo);
   }
 

@@ -182,7 +182,9 @@ export class Witness {
       if (firstOffset < topic.now.firstOffset || nextOffset < topic.now.nextOffset)
         this.#report(`The offsets of ${topic} went back, to ${firstOffset} and ${nextOffset}`);
       if (moment.erasedTo !== topic.now.erasedTo) this.#checkErasure(topic, moment);
-      if (moment.unmarkedTo !== topic.now.unmarkedTo && !topic.hasErasedAll)
+      const isPromised =
+        moment.unmarkedTo > topic.now.unmarkedTo && moment.unmarkedTo <= topic.promisedUnmarkedTo;
+      if (moment.unmarkedTo !== topic.now.unmarkedTo && !topic.hasErasedAll && !isPromised)
         this.#report(`${topic} lets unmarked tombstones erase without the setting`);
       if (firstOffset > topic.now.firstOffset) this.onTrimmed(topic, moment);
       topic.moments.push(moment);
