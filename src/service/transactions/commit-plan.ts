@@ -4,6 +4,7 @@ import { elementAt, ProglogError } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { topicIdsOf } from "../../base/generations.ts";
 import {
+  allPartitions,
   parsePartitionName,
   partitionName,
   partitionOfId,
@@ -199,9 +200,12 @@ export class CommitPlan {
         const key = keyOf(record);
         const options = optionsAt?.get(at);
         if (key && topic?.isByKey === false && isTombstone(record)) {
-          for (const one of deletions.add(topic, key, record))
-            addRecord(this.#partOf(append, one), record, options);
-          continue;
+          const partitions =
+            expected?.holdersOf(append.topic, key) ?? allPartitions(topic.partitionCount);
+          if (partitions.length > 1) deletions.add(topic.name, partitions.length, key, record);
+          for (const one of partitions) addRecord(this.#partOf(append, one), record, options);
+          // Otherwise no partition has the key, and its hash selects one.
+          if (partitions.length > 0) continue;
         }
         if (key) deletions.checkNotDeleted(append.topic, key);
         let partition = ofKeyless;

@@ -3,6 +3,7 @@ import { elementAt, ProglogError, withOutcome } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import {
   allPartitions,
+  parsePartitionName,
   partitionOfId,
   partitionOfKey,
   topicOfName,
@@ -57,6 +58,8 @@ interface Sought {
   home: string | undefined;
   /** A second partition in which the key is live. */
   rival?: string;
+  /** The partitions that have a record of the key. Undefined unless all are searched. */
+  readonly holders: number[] | undefined;
 }
 
 /** The expected keys of one attempt of a transaction. */
@@ -66,6 +69,7 @@ export class Expectations {
   /** By partition ID. */
   readonly #searches = new Map<number, NamedPartition & { readonly sought: Sought[] }>();
   readonly #homes = new Map<string, string>();
+  readonly #holders = new Map<string, readonly number[]>();
   #conditionCount = 0;
   /** The expectations hold as long as these do. */
   readonly conditions: (TopicRequest & UnchangedKeys)[] = [];
@@ -85,7 +89,7 @@ export class Expectations {
         const hashed = topic && (partitionOfKey(expected.key, count) ?? 0);
         const places = all ?? [locate(expectation, hashed)];
         const home = all ? undefined : places[0]?.name;
-        const sought = { topic: expectation.topic, expected, keyNumber, home };
+        const sought = { topic: expectation.topic, expected, keyNumber, home, holders: all && [] };
         this.#sought.push(sought);
         for (const place of places) this.#add(place, sought, expectation.field);
       }
@@ -117,9 +121,10 @@ export class Expectations {
       for (const [at, version] of versions.entries())
         if (version !== undefined) note(elementAt(sought, at), version, name);
     });
-    for (const { expected, home, keyNumber, last, rival, topic } of this.#sought) {
+    for (const { expected, holders, home, keyNumber, last, rival, topic } of this.#sought) {
       if (rival !== undefined) throw liveInSeveral(expected.key, [home, rival].sort());
       if (home !== undefined) this.#homes.set(idOf(topic, expected.key), home);
+      if (holders !== undefined) this.#holders.set(idOf(topic, expected.key), holders);
       this.mismatch ??= mismatchOf(topic, expected, keyNumber, last);
     }
   }
@@ -127,6 +132,11 @@ export class Expectations {
   /** The name of the partition that has an expected key. Undefined if none has, or if the key is not expected. */
   homeOf(topic: string, key: Uint8Array): string | undefined {
     return this.#homes.get(idOf(topic, key));
+  }
+
+  /** The partitions that have a record of a key. Undefined unless the {@link conditions} cover the key in all partitions. */
+  holdersOf(topic: string, key: Uint8Array): readonly number[] | undefined {
+    return this.#holders.get(idOf(topic, key))?.toSorted((one, other) => one - other);
   }
 }
 
@@ -177,7 +187,8 @@ export async function untilChecked<T>(
 
 /** A live record takes precedence over the tombstones of other partitions, and of those the latest counts. */
 function note(sought: Sought, version: KeyVersion, name: string): void {
-  const { last } = sought;
+  const { holders, last } = sought;
+  holders?.push(parsePartitionName(name)?.partition ?? 0);
   if (last?.isTombstone === false) {
     if (!version.isTombstone) sought.rival = name;
   } else if (last === undefined || !version.isTombstone || version.timeUs > last.timeUs) {

@@ -379,6 +379,37 @@ test("a tombstone reaches the partitions that have its key, unless its batch is 
     assert.deepEqual(await stored(), ["-c-", "a--d-", "b--e", ""]);
   }));
 
+test("the tombstone of an expected key reaches only the partitions that have the key", () =>
+  simulated(9, 1, async (world) => {
+    await createUsers(world);
+    const { log } = world.rpc;
+    const topic = "users";
+    const [own, other] = [hashOf("lock"), (hashOf("lock") + 1) % COUNT];
+    const holding = (values: Record<number, string>) => PARTITIONS.map((at) => values[at] ?? "");
+    const lock = () =>
+      log.produce({ topic, records: [record("lock", "a")], expectedKeys: [expect("lock")] });
+    const unlock = (offset: bigint, id: string) =>
+      log.produce({
+        topic,
+        records: [tombstone("lock")],
+        recordOptions: ids(id),
+        expectedKeys: [expect("lock", offset)],
+      });
+    const { firstOffset } = await lock();
+    await unlock(firstOffset, "first");
+    assert.equal((await unlock(firstOffset, "first")).duplicate, true);
+    // The key stays in the partition of its hash, where an append without a condition would put it.
+    const second = await lock();
+    assert.deepEqual(await contents(world, topic), holding({ [own]: "a-a" }));
+    await log.produce({
+      topic: `users~${other}`,
+      records: [record("lock", "b"), tombstone("lock")],
+    });
+    await unlock(second.firstOffset, "second");
+    assert.equal((await unlock(second.firstOffset, "second")).duplicate, true);
+    assert.deepEqual(await contents(world, topic), holding({ [own]: "a-a-", [other]: "b--" }));
+  }));
+
 test("a deletion that fails says whether it has deleted the key anywhere", () =>
   simulated(8, 1, async (world) => {
     await createUsers(world);
