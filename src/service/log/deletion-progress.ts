@@ -40,6 +40,8 @@ const PROGRESS = struct({
   /** The partitions from this one on have not begun. The others have finished, unless they have a place. */
   nextPartition: INTEGER,
   places: listOf(PLACE),
+  /** The partitions below this one have finished the erasure. */
+  erasedCount: INTEGER,
 });
 
 export type Progress = Decoded<typeof PROGRESS>;
@@ -52,6 +54,7 @@ export const NO_PROGRESS: Progress = {
   part: undefined,
   nextPartition: 0,
   places: [],
+  erasedCount: 0,
 };
 
 export function firstPlaceIn(partition: number): Place {

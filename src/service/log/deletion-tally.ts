@@ -26,7 +26,8 @@ export interface DeletedCounts {
   readonly keepsHistory: boolean;
 }
 
-type Position = Pick<Progress, "nextPartition" | "places"> & Partial<Pick<Progress, "topicId">>;
+type Position = Pick<Progress, "nextPartition" | "places"> &
+  Partial<Pick<Progress, "topicId" | "erasedCount">>;
 
 export class DeletionTally {
   /** Where the call begins. It has the counts of the earlier calls. */
@@ -131,7 +132,7 @@ function startIn(
   if (progress.topicId === 0 || progress.topicId === id) return progress;
   if (!generations?.some((earlier) => earlier.id === progress.topicId))
     throw topicReplaced(named, id, progress.topicId);
-  return validateOnly ? NO_PROGRESS : { ...progress, nextPartition: 0, places: [] };
+  return validateOnly ? NO_PROGRESS : { ...progress, nextPartition: 0, places: [], erasedCount: 0 };
 }
 
 export function deletionPending(topic: string, why = "the time of the call is over"): ProglogError {

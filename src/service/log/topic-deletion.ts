@@ -38,6 +38,7 @@ export class TopicDeletion {
   readonly #endMs: number;
   readonly #places: Map<number, Place>;
   #nextPartition: number;
+  #erasedCount: number;
   /** The first failure. The other partitions continue, so that an unavailable one does not keep their keys. */
   #failure: ProglogError | undefined;
 
@@ -47,18 +48,24 @@ export class TopicDeletion {
     this.#request = request;
     this.#endMs = workEndMs(whole.context);
     this.#tally = new DeletionTally(request, whole.topic, whole.context);
-    const { nextPartition, places } = this.#tally.start;
+    const { erasedCount, nextPartition, places } = this.#tally.start;
     if (places.length > PLACES_MAX || places.some(({ partition }) => partition >= nextPartition))
       throw invalidResumeToken();
-    if (nextPartition > whole.topic.partitionCount) throw invalidResumeToken();
+    if (nextPartition > whole.topic.partitionCount || erasedCount > nextPartition)
+      throw invalidResumeToken();
     this.#places = new Map(places.map((place) => [place.partition, place]));
     this.#nextPartition = nextPartition;
+    this.#erasedCount = erasedCount;
   }
 
   run(): Promise<DeletedCounts> {
     return this.#tally.report(
       () => this.#work(),
-      () => ({ nextPartition: this.#nextPartition, places: [...this.#places.values()] }),
+      () => ({
+        nextPartition: this.#nextPartition,
+        places: [...this.#places.values()],
+        erasedCount: this.#erasedCount,
+      }),
     );
   }
 
@@ -73,10 +80,18 @@ export class TopicDeletion {
     if (this.#failure !== undefined) throw this.#failure;
     if (this.#places.size > 0 || this.#nextPartition < topic.partitionCount)
       throw outOfTime(named, context);
-    if (!erase || validateOnly) return;
-    await this.#whole.each(allPartitions(topic.partitionCount), (partition) => {
+    if (erase && !validateOnly) await this.#erase();
+  }
+
+  /** A partition that is asked again may purge its journals again, so a later call skips the first ones that have finished. */
+  async #erase(): Promise<void> {
+    const left = allPartitions(this.#whole.topic.partitionCount).slice(this.#erasedCount);
+    const erased = new Set<number>();
+    await this.#whole.each(left, async (partition) => {
       const place = { ...firstPlaceIn(partition), stage: ERASURE };
-      return this.#runPart(partition, this.#requestFor(place, false));
+      await this.#runPart(partition, this.#requestFor(place, false));
+      erased.add(partition);
+      while (erased.delete(this.#erasedCount)) this.#erasedCount += 1;
     });
   }
 
