@@ -48,7 +48,10 @@ const replaced: Advice = (request, wrong = "", right = "") =>
 
 /** The sentences of errors, and what a reader does with the words in them. */
 const ADVICE: readonly (readonly [RegExp, Advice])[] = [
-  [/(?:Name a partition, from|Name|name the topic) "(.+?)"/, (one, topic) => ({ ...one, topic })],
+  [
+    /(?:[Nn]ame a partition, from|Name|name the topic) "(.+?)"/,
+    (one, topic) => ({ ...one, topic }),
+  ],
   [/Set (\w+) to true/, (one, field) => ({ ...one, [field]: true })],
   [/set (\w+) to (\d+)/, (one, field, value) => ({ ...one, [field]: value })],
   [/\((\w+_groups) in the API\)/, (one, field) => ({ ...one, [field]: !one[field] })],
@@ -120,7 +123,7 @@ test("the advice about values, offsets, groups and growth works", async (t) => {
     ["GroupService/CreateGroup", { topic, group: "c", settings: { order: "GROUP_ORDER_TOTAL" } }],
     ["GroupService/MoveGroup", { topic, group: "a", offset: "0" }],
     ["GroupService/CancelJob", { topic: `example~${partition}`, group: "a", offset: "0" }],
-    ["LogService/Consume", { topic }],
+    ["LogService/Consume", { topic, offset: "0" }],
     ["LogService/Consume", { topic: "small", wait: "1ms" }],
     ["LogService/Produce", { topic, records, fencingToken: "1" }],
     ["TopicService/UpdateTopic", { topic, settings: { retentionAge: "7d" } }],

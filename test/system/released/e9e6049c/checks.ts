@@ -45,7 +45,8 @@ export const COMMON_CHECKS: Checks = {
     }
   },
   async *"a key selects its partition"(session) {
-    for (const topic of ["events", ROUTED]) yield records(session, { topic, key: btoa("a") });
+    yield records(session, { topic: "events", key: btoa("a") });
+    yield records(session, { topic: ROUTED, key: btoa("a"), offset: 0 });
     yield session
       .cli("consume", ROUTED, "--key=a", "--format=%p %o %v\\n")
       .then((lines) => lines.sort());
