@@ -47,7 +47,7 @@ test("the examples run", () => {
   const lines = execFileSync(process.execPath, [program], options).trim().split("\n");
   assert.deepEqual(lines.slice(0, 2), ["0 shop opened", '1 {"total":3}']);
   assert.match(lines[2] ?? "", / 3$/);
-  assert.deepEqual(lines.slice(3), ["Anyone there?", "Hi", "Hello", "1", "10000 10001"]);
+  assert.deepEqual(lines.slice(3), ["Anyone there?", "Hi", "Hello", "1 0", "10000 10001"]);
 });
 
 test("the examples of job queues run", async (t) => {
