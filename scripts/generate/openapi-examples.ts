@@ -31,9 +31,9 @@ export const EXAMPLES: Readonly<Record<string, Example>> = {
   "LogService/Produce": { any: { topic, records, recordOptions: [{ index: 0, id: "payment-1" }] } },
   "GroupService/CreateGroup": { any: inGroup },
 
-  "LogService/Consume": { any: { topic, key, offset: "0", wait: "3s" } },
+  "LogService/Consume": { any: { topic, key, wait: "3s" } },
   "LogService/GetLatest": { any: { topic, keys: [key] } },
-  "LogService/ListKeys": inOnePartition({ topic, keyPrefix: key }),
+  "LogService/ListKeys": { any: { topic, keyPrefix: key } },
   "LogService/OpenProducer": inOnePartition({ topic, producerId: "billing-1" }),
   "TransactionService/Commit": { any: { id: "transfer-1", appends: [{ topic, records }] } },
   "TransactionService/ListTransactions": { any: { topic } },
@@ -51,7 +51,7 @@ export const EXAMPLES: Readonly<Record<string, Example>> = {
   "GroupService/UpdateGroup": { any: { ...inGroup, settings: { lease: "60s" } } },
   "GroupService/FindReadyPartitions": { any: { ...inGroup, wait: "3s" } },
   "GroupService/RescheduleJob": inOnePartition({ ...inGroup, offset: "0", delay: "0s" }),
-  "GroupService/Receive": inOnePartition({ ...inGroup, member: "worker-1", maxRecords: 1 }),
+  "GroupService/Receive": { any: { ...inGroup, member: "worker-1", maxRecords: 1 } },
   "GroupService/GetJob": inOnePartition({ ...inGroup, offset: "0" }),
   "GroupService/CancelJob": inOnePartition({ ...inGroup, offset: "0", includeRunning: true }),
   "GroupService/ListQueued": { any: inGroup },
@@ -76,10 +76,10 @@ export const EXAMPLES: Readonly<Record<string, Example>> = {
   "ClusterService/GetLoadHistory": { any: { topic } },
   "ClusterService/Rebalance": { any: { validateOnly: true } },
 
+  "GroupService/DeleteGroup": { any: inGroup },
   "LogService/DeleteKeys": { any: { topic, keyPrefix: key } },
   "TopicService/EraseDeletedKeys": { any: { topic } },
   "TopicService/TrimTopic": inOnePartition({ topic, beforeOffset: "1" }),
-  "GroupService/DeleteGroup": { any: inGroup },
   "TopicService/DeleteTopic": { any: { topic } },
 };
 

@@ -86,6 +86,8 @@ interface Schema {
   readonly properties?: Readonly<Record<string, object>>;
   description?: string;
   oneOf?: readonly { readonly required?: readonly string[] }[];
+  /** It has an item for each `oneof`, if a message has several. */
+  allOf?: readonly Schema[];
 }
 
 /** The generator describes only methods that have an HTTP rule, so each unary method gets that of the Connect protocol. */
@@ -142,10 +144,12 @@ function completeOperation(path: string, operation: Operation): void {
 
 /** Beside `oneOf`, client generators drop the other properties of a schema. The rule is therefore only stated in words. */
 function replaceOneOf(schema: Schema): void {
-  const names = schema.oneOf?.flatMap(({ required = [] }) => required);
-  if (names === undefined) return;
-  schema.description += `\n\nSet at most one of \`${names.join("`, `")}\`.`;
+  for (const { oneOf } of schema.allOf ?? [schema]) {
+    const names = oneOf?.flatMap(({ required = [] }) => required);
+    if (names) schema.description += `\n\nSet at most one of \`${names.join("`, `")}\`.`;
+  }
   delete schema.oneOf;
+  delete schema.allOf;
 }
 
 /**
