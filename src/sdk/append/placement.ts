@@ -37,7 +37,7 @@ export function placeOf({ bytes, options }: EncodedRecord, count: number): Place
   return { selector, partition: partitionOfId(selector, count) };
 }
 
-export function placeOfKey(selector: Uint8Array, count: number): Placed | undefined {
+function placeOfKey(selector: Uint8Array, count: number): Placed | undefined {
   const partition = partitionOfKey(selector, count);
   return partition === undefined ? undefined : { selector, partition };
 }

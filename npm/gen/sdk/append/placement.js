@@ -23,7 +23,7 @@ export function placeOf({ bytes, options }, count) {
     const selector = UTF8.decode(options.subarray(field.start, field.end));
     return { selector, partition: partitionOfId(selector, count) };
 }
-export function placeOfKey(selector, count) {
+function placeOfKey(selector, count) {
     const partition = partitionOfKey(selector, count);
     return partition === undefined ? undefined : { selector, partition };
 }

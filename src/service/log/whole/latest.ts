@@ -188,6 +188,6 @@ export function isNewer(run: RecordRun, partition: number, other: HeldRecord | u
   return lead > 0;
 }
 
-export function beginsWithTombstone({ bytes, starts, ends }: RecordRun): boolean {
+function beginsWithTombstone({ bytes, starts, ends }: RecordRun): boolean {
   return isTombstone(bytes.subarray(starts[0], ends[0]));
 }
