@@ -91,7 +91,8 @@ export function connect(options: ConnectionOptions) {
   const seeksLeaders = async () => !options.isForUpgrade && options.seeksLeaders?.() === true;
   const calls = new CommandCalls(urls, { direct }, seeksLeaders, send, clock);
   // The command fails with the message about several clusters, so that one needs no warning.
-  const warn = (text: string) => text.includes(SEVERAL_CLUSTERS) || options.warn?.(text);
+  const warn = (text: string) =>
+    text.includes(SEVERAL_CLUSTERS) || options.warn?.(text.replace(/^proglog: /, ""));
   watchHealth(calls, { warn, error: warn });
   return {
     calls,
