@@ -101,7 +101,11 @@ test("curl, connect-go and gRPC-Web give the same results on 1 and 64 partitions
   const pages = await servePages({ "/": html, "/page.js": script });
   t.after(() => pages.close());
   const flags = ["--cors-origins", pages.loopback];
-  const cluster = await ClusterProcesses.start({ dir: join(dir, "cluster"), flags });
+  const cluster = await ClusterProcesses.start({
+    dir: join(dir, "cluster"),
+    flags,
+    hasPings: false,
+  });
   t.after(() => cluster.close().finally(() => removeDirectory(dir)));
 
   await withChromium(async (browser) => {
