@@ -13,7 +13,13 @@ export interface Exception {
 export const SCENARIOS_FILE = "test/system/clients/scenarios.test.ts";
 
 /** By upgrade note, file and name. */
-const ERRORS: Record<string, Record<string, Record<string, RegExp>>> = {};
+const ERRORS: Record<string, Record<string, Record<string, RegExp>>> = {
+  "The server copies a tombstone only to the partitions that have its key,": {
+    [SCENARIOS_FILE]: {
+      "the tombstone of a caller that cannot read reaches all partitions": /2 is undefined/,
+    },
+  },
+};
 
 export const EXCEPTIONS: readonly Exception[] = Object.entries(ERRORS).flatMap(
   ([upgradeNote, files]) =>
