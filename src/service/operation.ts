@@ -7,7 +7,6 @@ import { NO_TOPIC, topicResource } from "./access/rules.ts";
 import type { TopicUse } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";
 import type { RequestLimits } from "./limits.ts";
-import type { RemoteLog } from "./log/remote-log.ts";
 import type { NodeSource } from "./node-source.ts";
 import type { Forwarded } from "./routing/errors.ts";
 import type { ChosenPartition } from "./routing/partition-choice.ts";
@@ -73,26 +72,6 @@ export interface Operation<Request, Result> extends Rule<Request> {
     | ((result: Result, meter: CallerMeter, context: RequestContext) => Result)
     | undefined;
 }
-
-/** An operation of which one request can cover any number of records. */
-export interface SteppedOperation<Request, Result> {
-  /**
-   * Takes the place of forwarding if the caller has limits, which the other server would not apply.
-   * @returns undefined if the request can be forwarded as it is
-   */
-  readonly serveInSteps: (
-    node: NodeSource,
-    request: Request,
-    context: RequestContext,
-    runStep: RunStep<Request, Result>,
-  ) => Promise<Result> | undefined;
-}
-
-/** Serves a part of a request for the same partition, here or at the server that can. It is not authorized or metered again. */
-export type RunStep<Request, Result> = (
-  request: Request,
-  forward: (remote: RemoteLog, attempt: Attempt) => Promise<Result>,
-) => Promise<Result>;
 
 /** Defines an operation whose records are not metered, because it has none. */
 export function operation<Ruled, Request extends Ruled, Result>(

@@ -15,14 +15,7 @@ import type { Change, RequestContext } from "./context.ts";
 import { KafkaDirectory } from "./kafka/directory.ts";
 import type { RemoteLog } from "./log/remote-log.ts";
 import type { NodeSource } from "./node-source.ts";
-import type {
-  Attempt,
-  Operation,
-  RunStep,
-  SteppedOperation,
-  Target,
-  TopicRequest,
-} from "./operation.ts";
+import type { Attempt, Operation, Target, TopicRequest } from "./operation.ts";
 import { onAllPartitions, type PartitionOutcome } from "./routing/all-partitions.ts";
 import { notLeader } from "./routing/errors.ts";
 import { LeaderSearch, sharedWaitEndMs } from "./routing/leader-search.ts";
@@ -38,6 +31,7 @@ import {
   toPartition,
   withGroupHint,
 } from "./routing/partition-router.ts";
+import type { RunStep, SteppedOperation } from "./stepped-operation.ts";
 import { type WholeOperation, WholeTopic } from "./whole-topic.ts";
 
 /** The memory of a request for one of many partitions, and of its decoded response. */

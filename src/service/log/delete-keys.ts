@@ -11,8 +11,9 @@
  */
 
 import { useOfKeys, useOfPrefix, WHOLE_TOPIC } from "../access/topic-use.ts";
-import { type SteppedOperation, TO_LEADER, withUse } from "../operation.ts";
+import { TO_LEADER, withUse } from "../operation.ts";
 import { partitionOfKeys } from "../routing/partition-choice.ts";
+import type { SteppedOperation } from "../stepped-operation.ts";
 import type { WholeOperation } from "../whole-topic.ts";
 import type { DeletedCounts, DeleteKeysRequest } from "./deletion-tally.ts";
 import { PacedDeletion } from "./paced-deletion.ts";

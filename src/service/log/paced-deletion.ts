@@ -4,7 +4,7 @@ import { parsePartitionName } from "../../base/partitions.ts";
 import { waitFor } from "../../base/wait.ts";
 import type { RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
-import type { RunStep } from "../operation.ts";
+import type { RunStep } from "../stepped-operation.ts";
 import { ERASURE, firstPlaceIn, type Progress, readResumeToken } from "./deletion-progress.ts";
 import {
   type DeletedCounts,
