@@ -92,7 +92,7 @@ export const HTTP_CLIENT_LIMITS = {
   /** Calls at once on one connection: fewer than servers allow. */
   callsPerConnectionMax: 800,
   connectionsPerAddressMax: 16,
-  /** Bytes of one response that may be under way to us at first, and wait while it is paused. */
+  /** Bytes of one response that may be in flight to us at first, and wait while it is paused. */
   windowBytes: 128 * KIB,
   /** To connect, for each endpoint of an address, and again until HTTP/2 has begun. */
   dialTimeoutMs: 2_000,

@@ -126,7 +126,7 @@ export const LIST_KEYS: Operation<ListKeysRequest, ListKeysResult> = {
     topic.usage.read(slice.recordCount, slice.byteLength);
     traceDelivery(context, slice);
     const isLive = position === undefined && !isForDeletion;
-    // A list of several partitions sets `until` to the end of its page, and goes on to the keys above it.
+    // A list of several partitions sets `until` to the end of its page, and continues above it.
     const isComplete = slice.resumeOffset === 0 && !bounds?.until.length;
     const isPartDone = slice.resumeOffset === 0 && part + 1 < parts.length;
     return {

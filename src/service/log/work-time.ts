@@ -4,7 +4,7 @@ import type { RequestContext } from "../context.ts";
 /** How long a call without a deadline works. */
 const WORK_MS = 60_000;
 
-/** A call reports that it has not finished so long before its deadline. */
+/** The time before its deadline at which a call reports that it has not finished. */
 const MARGIN: Margin = { msMax: 1_000, part: 0.25 };
 
 /** When a deletion or an erasure that begins now stops and says what is pending, in monotonic time. */

@@ -71,7 +71,7 @@ test("Chromium", async (t) => {
     const example = await serveExample(t, EXAMPLE_DIR);
     for (const file of ["index.html", "fetch.html"]) {
       await t.test(
-        `the example ${file} produces, tails a partitioned topic, and goes on when the server was silent and killed`,
+        `the example ${file} produces, tails a partitioned topic, and continues when the server was silent and killed`,
         (t) => tryExample(t, browser, `${example.origin}/${file}`, example.flags),
       );
     }
