@@ -25,6 +25,7 @@ export const FEATURES = {
   deleteAction: [26, "Erasing needs the action `delete`."],
   keptTombstones: [26, "A Kafka producer's batch with null values stays compressed."],
   wholeTopics: [26, "A request that names a partitioned topic covers all of its partitions."],
+  keyExpiry: [26, "A key can expire."],
 } as const;
 
 type Feature = keyof typeof FEATURES;

@@ -237,6 +237,15 @@ export const TOPIC_SETTINGS = {
     help: "How long tombstones remain readable after the records that they delete have been removed.",
     hint: "How long tombstones remain readable.",
   },
+  keyTtlMs: {
+    tag: 22,
+    field: "key_ttl",
+    ...AGE,
+    fallback: 0,
+    hidesFallback: true,
+    help: "How long a key lives after its latest record, unless that has a time to live of its own. A change affects only later appends. 0 means for ever.",
+    hint: "A key is deleted this long after its latest record. A change affects only later appends.",
+  },
   maxDelayMs: {
     tag: 14,
     field: "max_delay",

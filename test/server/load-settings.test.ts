@@ -621,6 +621,7 @@ test("the defaults for topics take what a topic takes, and nothing else", () => 
     | "maxDelayMs"
     | `compaction${string}`
     | `partition${string}`
+    | "keyTtlMs"
   >;
   const flags: Readonly<Record<Configurable, readonly [flag: string, unit: string]>> = {
     maxRecordBytes: ["topic-max-record-bytes", ""],

@@ -9,6 +9,7 @@ package pb
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -20,6 +21,55 @@ const (
 	// Verify that runtime/protoimpl is sufficiently up-to-date.
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
+
+type DeletionCause int32
+
+const (
+	DeletionCause_DELETION_CAUSE_UNSPECIFIED DeletionCause = 0
+	DeletionCause_DELETION_CAUSE_DELETE_KEYS DeletionCause = 1
+	DeletionCause_DELETION_CAUSE_EXPIRY      DeletionCause = 2
+)
+
+// Enum value maps for DeletionCause.
+var (
+	DeletionCause_name = map[int32]string{
+		0: "DELETION_CAUSE_UNSPECIFIED",
+		1: "DELETION_CAUSE_DELETE_KEYS",
+		2: "DELETION_CAUSE_EXPIRY",
+	}
+	DeletionCause_value = map[string]int32{
+		"DELETION_CAUSE_UNSPECIFIED": 0,
+		"DELETION_CAUSE_DELETE_KEYS": 1,
+		"DELETION_CAUSE_EXPIRY":      2,
+	}
+)
+
+func (x DeletionCause) Enum() *DeletionCause {
+	p := new(DeletionCause)
+	*p = x
+	return p
+}
+
+func (x DeletionCause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (DeletionCause) Descriptor() protoreflect.EnumDescriptor {
+	return file_proglog_go_record_proto_enumTypes[0].Descriptor()
+}
+
+func (DeletionCause) Type() protoreflect.EnumType {
+	return &file_proglog_go_record_proto_enumTypes[0]
+}
+
+func (x DeletionCause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use DeletionCause.Descriptor instead.
+func (DeletionCause) EnumDescriptor() ([]byte, []int) {
+	return file_proglog_go_record_proto_rawDescGZIP(), []int{0}
+}
 
 type Durability int32
 
@@ -57,11 +107,11 @@ func (x Durability) String() string {
 }
 
 func (Durability) Descriptor() protoreflect.EnumDescriptor {
-	return file_proglog_go_record_proto_enumTypes[0].Descriptor()
+	return file_proglog_go_record_proto_enumTypes[1].Descriptor()
 }
 
 func (Durability) Type() protoreflect.EnumType {
-	return &file_proglog_go_record_proto_enumTypes[0]
+	return &file_proglog_go_record_proto_enumTypes[1]
 }
 
 func (x Durability) Number() protoreflect.EnumNumber {
@@ -70,7 +120,7 @@ func (x Durability) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Durability.Descriptor instead.
 func (Durability) EnumDescriptor() ([]byte, []int) {
-	return file_proglog_go_record_proto_rawDescGZIP(), []int{0}
+	return file_proglog_go_record_proto_rawDescGZIP(), []int{1}
 }
 
 type ReadConsistency int32
@@ -106,11 +156,11 @@ func (x ReadConsistency) String() string {
 }
 
 func (ReadConsistency) Descriptor() protoreflect.EnumDescriptor {
-	return file_proglog_go_record_proto_enumTypes[1].Descriptor()
+	return file_proglog_go_record_proto_enumTypes[2].Descriptor()
 }
 
 func (ReadConsistency) Type() protoreflect.EnumType {
-	return &file_proglog_go_record_proto_enumTypes[1]
+	return &file_proglog_go_record_proto_enumTypes[2]
 }
 
 func (x ReadConsistency) Number() protoreflect.EnumNumber {
@@ -119,7 +169,7 @@ func (x ReadConsistency) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ReadConsistency.Descriptor instead.
 func (ReadConsistency) EnumDescriptor() ([]byte, []int) {
-	return file_proglog_go_record_proto_rawDescGZIP(), []int{1}
+	return file_proglog_go_record_proto_rawDescGZIP(), []int{2}
 }
 
 type ReadDirection int32
@@ -155,11 +205,11 @@ func (x ReadDirection) String() string {
 }
 
 func (ReadDirection) Descriptor() protoreflect.EnumDescriptor {
-	return file_proglog_go_record_proto_enumTypes[2].Descriptor()
+	return file_proglog_go_record_proto_enumTypes[3].Descriptor()
 }
 
 func (ReadDirection) Type() protoreflect.EnumType {
-	return &file_proglog_go_record_proto_enumTypes[2]
+	return &file_proglog_go_record_proto_enumTypes[3]
 }
 
 func (x ReadDirection) Number() protoreflect.EnumNumber {
@@ -168,7 +218,7 @@ func (x ReadDirection) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ReadDirection.Descriptor instead.
 func (ReadDirection) EnumDescriptor() ([]byte, []int) {
-	return file_proglog_go_record_proto_rawDescGZIP(), []int{2}
+	return file_proglog_go_record_proto_rawDescGZIP(), []int{3}
 }
 
 type Record struct {
@@ -179,6 +229,8 @@ type Record struct {
 	ClientTimeUnixUs *int64                 `protobuf:"varint,4,opt,name=client_time_unix_us,json=clientTimeUnixUs,proto3,oneof" json:"client_time_unix_us,omitempty"`
 	Deletion         bool                   `protobuf:"varint,5,opt,name=deletion,proto3" json:"deletion,omitempty"`
 	Erases           *bool                  `protobuf:"varint,1700,opt,name=erases,proto3,oneof" json:"erases,omitempty"`
+	Ttl              *durationpb.Duration   `protobuf:"bytes,1701,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	DeletionCause    DeletionCause          `protobuf:"varint,1702,opt,name=deletion_cause,json=deletionCause,proto3,enum=proglog_go.DeletionCause" json:"deletion_cause,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -253,6 +305,20 @@ func (x *Record) GetErases() bool {
 		return *x.Erases
 	}
 	return false
+}
+
+func (x *Record) GetTtl() *durationpb.Duration {
+	if x != nil {
+		return x.Ttl
+	}
+	return nil
+}
+
+func (x *Record) GetDeletionCause() DeletionCause {
+	if x != nil {
+		return x.DeletionCause
+	}
+	return DeletionCause_DELETION_CAUSE_UNSPECIFIED
 }
 
 type Header struct {
@@ -448,14 +514,16 @@ var File_proglog_go_record_proto protoreflect.FileDescriptor
 const file_proglog_go_record_proto_rawDesc = "" +
 	"\n" +
 	"\x17proglog_go/record.proto\x12\n" +
-	"proglog_go\"\xef\x01\n" +
+	"proglog_go\x1a\x1egoogle/protobuf/duration.proto\"\xe0\x02\n" +
 	"\x06Record\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12,\n" +
 	"\aheaders\x18\x03 \x03(\v2\x12.proglog_go.HeaderR\aheaders\x122\n" +
 	"\x13client_time_unix_us\x18\x04 \x01(\x03H\x00R\x10clientTimeUnixUs\x88\x01\x01\x12\x1a\n" +
 	"\bdeletion\x18\x05 \x01(\bR\bdeletion\x12\x1c\n" +
-	"\x06erases\x18\xa4\r \x01(\bH\x01R\x06erases\x88\x01\x01B\x16\n" +
+	"\x06erases\x18\xa4\r \x01(\bH\x01R\x06erases\x88\x01\x01\x12,\n" +
+	"\x03ttl\x18\xa5\r \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12A\n" +
+	"\x0edeletion_cause\x18\xa6\r \x01(\x0e2\x19.proglog_go.DeletionCauseR\rdeletionCauseB\x16\n" +
 	"\x14_client_time_unix_usB\t\n" +
 	"\a_erases\"\\\n" +
 	"\x06Header\x12\x12\n" +
@@ -475,7 +543,11 @@ const file_proglog_go_record_proto_rawDesc = "" +
 	"LeaderHint\x12\x1b\n" +
 	"\tserver_id\x18\x01 \x01(\tR\bserverId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
-	"\x04term\x18\x03 \x01(\x04R\x04term*|\n" +
+	"\x04term\x18\x03 \x01(\x04R\x04term*j\n" +
+	"\rDeletionCause\x12\x1e\n" +
+	"\x1aDELETION_CAUSE_UNSPECIFIED\x10\x00\x12\x1e\n" +
+	"\x1aDELETION_CAUSE_DELETE_KEYS\x10\x01\x12\x19\n" +
+	"\x15DELETION_CAUSE_EXPIRY\x10\x02*|\n" +
 	"\n" +
 	"Durability\x12\x1a\n" +
 	"\x16DURABILITY_UNSPECIFIED\x10\x00\x12\x19\n" +
@@ -503,25 +575,29 @@ func file_proglog_go_record_proto_rawDescGZIP() []byte {
 	return file_proglog_go_record_proto_rawDescData
 }
 
-var file_proglog_go_record_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_proglog_go_record_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
 var file_proglog_go_record_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_proglog_go_record_proto_goTypes = []any{
-	(Durability)(0),        // 0: proglog_go.Durability
-	(ReadConsistency)(0),   // 1: proglog_go.ReadConsistency
-	(ReadDirection)(0),     // 2: proglog_go.ReadDirection
-	(*Record)(nil),         // 3: proglog_go.Record
-	(*Header)(nil),         // 4: proglog_go.Header
-	(*ConsumedRecord)(nil), // 5: proglog_go.ConsumedRecord
-	(*LeaderHint)(nil),     // 6: proglog_go.LeaderHint
+	(DeletionCause)(0),          // 0: proglog_go.DeletionCause
+	(Durability)(0),             // 1: proglog_go.Durability
+	(ReadConsistency)(0),        // 2: proglog_go.ReadConsistency
+	(ReadDirection)(0),          // 3: proglog_go.ReadDirection
+	(*Record)(nil),              // 4: proglog_go.Record
+	(*Header)(nil),              // 5: proglog_go.Header
+	(*ConsumedRecord)(nil),      // 6: proglog_go.ConsumedRecord
+	(*LeaderHint)(nil),          // 7: proglog_go.LeaderHint
+	(*durationpb.Duration)(nil), // 8: google.protobuf.Duration
 }
 var file_proglog_go_record_proto_depIdxs = []int32{
-	4, // 0: proglog_go.Record.headers:type_name -> proglog_go.Header
-	3, // 1: proglog_go.ConsumedRecord.record:type_name -> proglog_go.Record
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	5, // 0: proglog_go.Record.headers:type_name -> proglog_go.Header
+	8, // 1: proglog_go.Record.ttl:type_name -> google.protobuf.Duration
+	0, // 2: proglog_go.Record.deletion_cause:type_name -> proglog_go.DeletionCause
+	4, // 3: proglog_go.ConsumedRecord.record:type_name -> proglog_go.Record
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_record_proto_init() }
@@ -537,7 +613,7 @@ func file_proglog_go_record_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_record_proto_rawDesc), len(file_proglog_go_record_proto_rawDesc)),
-			NumEnums:      3,
+			NumEnums:      4,
 			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,

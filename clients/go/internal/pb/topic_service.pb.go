@@ -293,6 +293,7 @@ type TopicSettings struct {
 	KeyIndex              *KeyIndexMode          `protobuf:"varint,24,opt,name=key_index,json=keyIndex,proto3,enum=proglog_go.KeyIndexMode,oneof" json:"key_index,omitempty"`
 	PrefixDelimiter       *string                `protobuf:"bytes,25,opt,name=prefix_delimiter,json=prefixDelimiter,proto3,oneof" json:"prefix_delimiter,omitempty"`
 	EraseDeletedKeys      *bool                  `protobuf:"varint,26,opt,name=erase_deleted_keys,json=eraseDeletedKeys,proto3,oneof" json:"erase_deleted_keys,omitempty"`
+	KeyTtl                *durationpb.Duration   `protobuf:"bytes,27,opt,name=key_ttl,json=keyTtl,proto3" json:"key_ttl,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -472,6 +473,13 @@ func (x *TopicSettings) GetEraseDeletedKeys() bool {
 		return *x.EraseDeletedKeys
 	}
 	return false
+}
+
+func (x *TopicSettings) GetKeyTtl() *durationpb.Duration {
+	if x != nil {
+		return x.KeyTtl
+	}
+	return nil
 }
 
 type PartitionStatus struct {
@@ -2367,7 +2375,7 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"createTime\x125\n" +
 	"\bsettings\x18\x04 \x01(\v2\x19.proglog_go.TopicSettingsR\bsettings\x12H\n" +
 	"\x12effective_settings\x18\x05 \x01(\v2\x19.proglog_go.TopicSettingsR\x11effectiveSettings\x12#\n" +
-	"\rkafka_configs\x18\x06 \x03(\tR\fkafkaConfigs\"\xae\v\n" +
+	"\rkafka_configs\x18\x06 \x03(\tR\fkafkaConfigs\"\xe2\v\n" +
 	"\rTopicSettings\x12-\n" +
 	"\x10max_record_bytes\x18\x01 \x01(\rH\x00R\x0emaxRecordBytes\x88\x01\x01\x12/\n" +
 	"\x11max_segment_bytes\x18\x02 \x01(\rH\x01R\x0fmaxSegmentBytes\x88\x01\x01\x123\n" +
@@ -2394,7 +2402,8 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\ftransactions\x18\x17 \x01(\bH\vR\ftransactions\x88\x01\x01\x12:\n" +
 	"\tkey_index\x18\x18 \x01(\x0e2\x18.proglog_go.KeyIndexModeH\fR\bkeyIndex\x88\x01\x01\x12.\n" +
 	"\x10prefix_delimiter\x18\x19 \x01(\tH\rR\x0fprefixDelimiter\x88\x01\x01\x121\n" +
-	"\x12erase_deleted_keys\x18\x1a \x01(\bH\x0eR\x10eraseDeletedKeys\x88\x01\x01B\x13\n" +
+	"\x12erase_deleted_keys\x18\x1a \x01(\bH\x0eR\x10eraseDeletedKeys\x88\x01\x01\x122\n" +
+	"\akey_ttl\x18\x1b \x01(\v2\x19.google.protobuf.DurationR\x06keyTtlB\x13\n" +
 	"\x11_max_record_bytesB\x14\n" +
 	"\x12_max_segment_bytesB\x16\n" +
 	"\x14_max_segment_recordsB\x12\n" +
@@ -2664,56 +2673,57 @@ var file_proglog_go_topic_service_proto_depIdxs = []int32{
 	36, // 8: proglog_go.TopicSettings.max_delay:type_name -> google.protobuf.Duration
 	1,  // 9: proglog_go.TopicSettings.partitioning:type_name -> proglog_go.Partitioning
 	0,  // 10: proglog_go.TopicSettings.key_index:type_name -> proglog_go.KeyIndexMode
-	6,  // 11: proglog_go.PartitionStatus.status:type_name -> proglog_go.TopicStatus
-	37, // 12: proglog_go.TopicStatus.leader:type_name -> proglog_go.LeaderHint
-	13, // 13: proglog_go.TopicStatus.compaction:type_name -> proglog_go.CompactionStatus
-	12, // 14: proglog_go.TopicStatus.deduplication:type_name -> proglog_go.DeduplicationStatus
-	10, // 15: proglog_go.TopicStatus.archive_verification:type_name -> proglog_go.ArchiveVerification
-	9,  // 16: proglog_go.TopicStatus.open_transactions:type_name -> proglog_go.TransactionSummary
-	7,  // 17: proglog_go.TopicStatus.key_erasure:type_name -> proglog_go.KeyErasureStatus
-	2,  // 18: proglog_go.KeyErasureStatus.waiting_for:type_name -> proglog_go.KeyErasureWait
-	8,  // 19: proglog_go.KeyErasureStatus.unfinished_jobs:type_name -> proglog_go.UnfinishedJob
-	36, // 20: proglog_go.TransactionSummary.oldest_age:type_name -> google.protobuf.Duration
-	11, // 21: proglog_go.ArchiveVerification.damaged_ranges:type_name -> proglog_go.DamagedRange
-	36, // 22: proglog_go.DeduplicationStatus.shortened_window:type_name -> google.protobuf.Duration
-	4,  // 23: proglog_go.CreateTopicRequest.settings:type_name -> proglog_go.TopicSettings
-	3,  // 24: proglog_go.CreateTopicResponse.topic:type_name -> proglog_go.Topic
-	38, // 25: proglog_go.GetTopicRequest.consistency:type_name -> proglog_go.ReadConsistency
-	3,  // 26: proglog_go.GetTopicResponse.topic:type_name -> proglog_go.Topic
-	6,  // 27: proglog_go.GetTopicResponse.status:type_name -> proglog_go.TopicStatus
-	5,  // 28: proglog_go.GetTopicResponse.partitions:type_name -> proglog_go.PartitionStatus
-	3,  // 29: proglog_go.ListTopicsResponse.topics:type_name -> proglog_go.Topic
-	4,  // 30: proglog_go.UpdateTopicRequest.settings:type_name -> proglog_go.TopicSettings
-	39, // 31: proglog_go.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
-	3,  // 32: proglog_go.UpdateTopicResponse.topic:type_name -> proglog_go.Topic
-	1,  // 33: proglog_go.AddPartitionsRequest.partitioning:type_name -> proglog_go.Partitioning
-	38, // 34: proglog_go.FindOffsetRequest.consistency:type_name -> proglog_go.ReadConsistency
-	34, // 35: proglog_go.GetSchemaResponse.schema:type_name -> proglog_go.RegistryEntry
-	14, // 36: proglog_go.TopicService.CreateTopic:input_type -> proglog_go.CreateTopicRequest
-	16, // 37: proglog_go.TopicService.GetTopic:input_type -> proglog_go.GetTopicRequest
-	18, // 38: proglog_go.TopicService.ListTopics:input_type -> proglog_go.ListTopicsRequest
-	20, // 39: proglog_go.TopicService.UpdateTopic:input_type -> proglog_go.UpdateTopicRequest
-	22, // 40: proglog_go.TopicService.AddPartitions:input_type -> proglog_go.AddPartitionsRequest
-	24, // 41: proglog_go.TopicService.DeleteTopic:input_type -> proglog_go.DeleteTopicRequest
-	26, // 42: proglog_go.TopicService.TrimTopic:input_type -> proglog_go.TrimTopicRequest
-	28, // 43: proglog_go.TopicService.EraseDeletedKeys:input_type -> proglog_go.EraseDeletedKeysRequest
-	30, // 44: proglog_go.TopicService.FindOffset:input_type -> proglog_go.FindOffsetRequest
-	32, // 45: proglog_go.TopicService.GetSchema:input_type -> proglog_go.GetSchemaRequest
-	15, // 46: proglog_go.TopicService.CreateTopic:output_type -> proglog_go.CreateTopicResponse
-	17, // 47: proglog_go.TopicService.GetTopic:output_type -> proglog_go.GetTopicResponse
-	19, // 48: proglog_go.TopicService.ListTopics:output_type -> proglog_go.ListTopicsResponse
-	21, // 49: proglog_go.TopicService.UpdateTopic:output_type -> proglog_go.UpdateTopicResponse
-	23, // 50: proglog_go.TopicService.AddPartitions:output_type -> proglog_go.AddPartitionsResponse
-	25, // 51: proglog_go.TopicService.DeleteTopic:output_type -> proglog_go.DeleteTopicResponse
-	27, // 52: proglog_go.TopicService.TrimTopic:output_type -> proglog_go.TrimTopicResponse
-	29, // 53: proglog_go.TopicService.EraseDeletedKeys:output_type -> proglog_go.EraseDeletedKeysResponse
-	31, // 54: proglog_go.TopicService.FindOffset:output_type -> proglog_go.FindOffsetResponse
-	33, // 55: proglog_go.TopicService.GetSchema:output_type -> proglog_go.GetSchemaResponse
-	46, // [46:56] is the sub-list for method output_type
-	36, // [36:46] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	36, // 11: proglog_go.TopicSettings.key_ttl:type_name -> google.protobuf.Duration
+	6,  // 12: proglog_go.PartitionStatus.status:type_name -> proglog_go.TopicStatus
+	37, // 13: proglog_go.TopicStatus.leader:type_name -> proglog_go.LeaderHint
+	13, // 14: proglog_go.TopicStatus.compaction:type_name -> proglog_go.CompactionStatus
+	12, // 15: proglog_go.TopicStatus.deduplication:type_name -> proglog_go.DeduplicationStatus
+	10, // 16: proglog_go.TopicStatus.archive_verification:type_name -> proglog_go.ArchiveVerification
+	9,  // 17: proglog_go.TopicStatus.open_transactions:type_name -> proglog_go.TransactionSummary
+	7,  // 18: proglog_go.TopicStatus.key_erasure:type_name -> proglog_go.KeyErasureStatus
+	2,  // 19: proglog_go.KeyErasureStatus.waiting_for:type_name -> proglog_go.KeyErasureWait
+	8,  // 20: proglog_go.KeyErasureStatus.unfinished_jobs:type_name -> proglog_go.UnfinishedJob
+	36, // 21: proglog_go.TransactionSummary.oldest_age:type_name -> google.protobuf.Duration
+	11, // 22: proglog_go.ArchiveVerification.damaged_ranges:type_name -> proglog_go.DamagedRange
+	36, // 23: proglog_go.DeduplicationStatus.shortened_window:type_name -> google.protobuf.Duration
+	4,  // 24: proglog_go.CreateTopicRequest.settings:type_name -> proglog_go.TopicSettings
+	3,  // 25: proglog_go.CreateTopicResponse.topic:type_name -> proglog_go.Topic
+	38, // 26: proglog_go.GetTopicRequest.consistency:type_name -> proglog_go.ReadConsistency
+	3,  // 27: proglog_go.GetTopicResponse.topic:type_name -> proglog_go.Topic
+	6,  // 28: proglog_go.GetTopicResponse.status:type_name -> proglog_go.TopicStatus
+	5,  // 29: proglog_go.GetTopicResponse.partitions:type_name -> proglog_go.PartitionStatus
+	3,  // 30: proglog_go.ListTopicsResponse.topics:type_name -> proglog_go.Topic
+	4,  // 31: proglog_go.UpdateTopicRequest.settings:type_name -> proglog_go.TopicSettings
+	39, // 32: proglog_go.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
+	3,  // 33: proglog_go.UpdateTopicResponse.topic:type_name -> proglog_go.Topic
+	1,  // 34: proglog_go.AddPartitionsRequest.partitioning:type_name -> proglog_go.Partitioning
+	38, // 35: proglog_go.FindOffsetRequest.consistency:type_name -> proglog_go.ReadConsistency
+	34, // 36: proglog_go.GetSchemaResponse.schema:type_name -> proglog_go.RegistryEntry
+	14, // 37: proglog_go.TopicService.CreateTopic:input_type -> proglog_go.CreateTopicRequest
+	16, // 38: proglog_go.TopicService.GetTopic:input_type -> proglog_go.GetTopicRequest
+	18, // 39: proglog_go.TopicService.ListTopics:input_type -> proglog_go.ListTopicsRequest
+	20, // 40: proglog_go.TopicService.UpdateTopic:input_type -> proglog_go.UpdateTopicRequest
+	22, // 41: proglog_go.TopicService.AddPartitions:input_type -> proglog_go.AddPartitionsRequest
+	24, // 42: proglog_go.TopicService.DeleteTopic:input_type -> proglog_go.DeleteTopicRequest
+	26, // 43: proglog_go.TopicService.TrimTopic:input_type -> proglog_go.TrimTopicRequest
+	28, // 44: proglog_go.TopicService.EraseDeletedKeys:input_type -> proglog_go.EraseDeletedKeysRequest
+	30, // 45: proglog_go.TopicService.FindOffset:input_type -> proglog_go.FindOffsetRequest
+	32, // 46: proglog_go.TopicService.GetSchema:input_type -> proglog_go.GetSchemaRequest
+	15, // 47: proglog_go.TopicService.CreateTopic:output_type -> proglog_go.CreateTopicResponse
+	17, // 48: proglog_go.TopicService.GetTopic:output_type -> proglog_go.GetTopicResponse
+	19, // 49: proglog_go.TopicService.ListTopics:output_type -> proglog_go.ListTopicsResponse
+	21, // 50: proglog_go.TopicService.UpdateTopic:output_type -> proglog_go.UpdateTopicResponse
+	23, // 51: proglog_go.TopicService.AddPartitions:output_type -> proglog_go.AddPartitionsResponse
+	25, // 52: proglog_go.TopicService.DeleteTopic:output_type -> proglog_go.DeleteTopicResponse
+	27, // 53: proglog_go.TopicService.TrimTopic:output_type -> proglog_go.TrimTopicResponse
+	29, // 54: proglog_go.TopicService.EraseDeletedKeys:output_type -> proglog_go.EraseDeletedKeysResponse
+	31, // 55: proglog_go.TopicService.FindOffset:output_type -> proglog_go.FindOffsetResponse
+	33, // 56: proglog_go.TopicService.GetSchema:output_type -> proglog_go.GetSchemaResponse
+	47, // [47:57] is the sub-list for method output_type
+	37, // [37:47] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_topic_service_proto_init() }

@@ -30,13 +30,15 @@
 
 import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
+import type { Duration } from "@bufbuild/protobuf/wkt";
+import { file_google_protobuf_duration } from "@bufbuild/protobuf/wkt";
 import type { Message, UnknownEnum } from "@bufbuild/protobuf";
 
 /**
  * Describes the file proglog/v1/record.proto.
  */
 export const file_proglog_v1_record: GenFile = /*@__PURE__*/
-  fileDesc("Chdwcm9nbG9nL3YxL3JlY29yZC5wcm90bxIKcHJvZ2xvZy52MSK2AQoGUmVjb3JkEgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDBIjCgdoZWFkZXJzGAMgAygLMhIucHJvZ2xvZy52MS5IZWFkZXISIAoTY2xpZW50X3RpbWVfdW5peF91cxgEIAEoA0gAiAEBEhAKCGRlbGV0aW9uGAUgASgIEhQKBmVyYXNlcxikDSABKAhIAYgBAUIWChRfY2xpZW50X3RpbWVfdW5peF91c0IJCgdfZXJhc2VzIkcKBkhlYWRlchIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgMEhQKB2lzX251bGwYAyABKAhIAIgBAUIKCghfaXNfbnVsbCKHAQoOQ29uc3VtZWRSZWNvcmQSDgoGb2Zmc2V0GAEgASgEEhsKE2FwcGVuZF90aW1lX3VuaXhfdXMYAiABKAMSIgoGcmVjb3JkGAMgASgLMhIucHJvZ2xvZy52MS5SZWNvcmQSFgoJcGFydGl0aW9uGAYgASgNSACIAQFCDAoKX3BhcnRpdGlvbiI+CgpMZWFkZXJIaW50EhEKCXNlcnZlcl9pZBgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEgwKBHRlcm0YAyABKAQqfAoKRHVyYWJpbGl0eRIaChZEVVJBQklMSVRZX1VOU1BFQ0lGSUVEEAASGQoVRFVSQUJJTElUWV9OT1RfU1lOQ0VEEAESGQoVRFVSQUJJTElUWV9TWU5DRURfT05FEAISHAoYRFVSQUJJTElUWV9TWU5DRURfUVVPUlVNEAMqdgoPUmVhZENvbnNpc3RlbmN5EiAKHFJFQURfQ09OU0lTVEVOQ1lfVU5TUEVDSUZJRUQQABIhCh1SRUFEX0NPTlNJU1RFTkNZX0xJTkVBUklaQUJMRRABEh4KGlJFQURfQ09OU0lTVEVOQ1lfQ09NTUlUVEVEEAIqcQoNUmVhZERpcmVjdGlvbhIeChpSRUFEX0RJUkVDVElPTl9VTlNQRUNJRklFRBAAEh8KG1JFQURfRElSRUNUSU9OX09MREVTVF9GSVJTVBABEh8KG1JFQURfRElSRUNUSU9OX05FV0VTVF9GSVJTVBACQgJQAWIGcHJvdG8z");
+  fileDesc("Chdwcm9nbG9nL3YxL3JlY29yZC5wcm90bxIKcHJvZ2xvZy52MSKTAgoGUmVjb3JkEgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDBIjCgdoZWFkZXJzGAMgAygLMhIucHJvZ2xvZy52MS5IZWFkZXISIAoTY2xpZW50X3RpbWVfdW5peF91cxgEIAEoA0gAiAEBEhAKCGRlbGV0aW9uGAUgASgIEhQKBmVyYXNlcxikDSABKAhIAYgBARInCgN0dGwYpQ0gASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjIKDmRlbGV0aW9uX2NhdXNlGKYNIAEoDjIZLnByb2dsb2cudjEuRGVsZXRpb25DYXVzZUIWChRfY2xpZW50X3RpbWVfdW5peF91c0IJCgdfZXJhc2VzIkcKBkhlYWRlchIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgMEhQKB2lzX251bGwYAyABKAhIAIgBAUIKCghfaXNfbnVsbCKHAQoOQ29uc3VtZWRSZWNvcmQSDgoGb2Zmc2V0GAEgASgEEhsKE2FwcGVuZF90aW1lX3VuaXhfdXMYAiABKAMSIgoGcmVjb3JkGAMgASgLMhIucHJvZ2xvZy52MS5SZWNvcmQSFgoJcGFydGl0aW9uGAYgASgNSACIAQFCDAoKX3BhcnRpdGlvbiI+CgpMZWFkZXJIaW50EhEKCXNlcnZlcl9pZBgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEgwKBHRlcm0YAyABKAQqagoNRGVsZXRpb25DYXVzZRIeChpERUxFVElPTl9DQVVTRV9VTlNQRUNJRklFRBAAEh4KGkRFTEVUSU9OX0NBVVNFX0RFTEVURV9LRVlTEAESGQoVREVMRVRJT05fQ0FVU0VfRVhQSVJZEAIqfAoKRHVyYWJpbGl0eRIaChZEVVJBQklMSVRZX1VOU1BFQ0lGSUVEEAASGQoVRFVSQUJJTElUWV9OT1RfU1lOQ0VEEAESGQoVRFVSQUJJTElUWV9TWU5DRURfT05FEAISHAoYRFVSQUJJTElUWV9TWU5DRURfUVVPUlVNEAMqdgoPUmVhZENvbnNpc3RlbmN5EiAKHFJFQURfQ09OU0lTVEVOQ1lfVU5TUEVDSUZJRUQQABIhCh1SRUFEX0NPTlNJU1RFTkNZX0xJTkVBUklaQUJMRRABEh4KGlJFQURfQ09OU0lTVEVOQ1lfQ09NTUlUVEVEEAIqcQoNUmVhZERpcmVjdGlvbhIeChpSRUFEX0RJUkVDVElPTl9VTlNQRUNJRklFRBAAEh8KG1JFQURfRElSRUNUSU9OX09MREVTVF9GSVJTVBABEh8KG1JFQURfRElSRUNUSU9OX05FV0VTVF9GSVJTVBACQgJQAWIGcHJvdG8z", [file_google_protobuf_duration]);
 
 /**
  * Record is one entry in a topic, as written by its producer.
@@ -104,6 +106,24 @@ export type Record = Message<"proglog.v1.Record"> & {
    * @generated from field: optional bool erases = 1700;
    */
   erases?: boolean | undefined;
+
+  /**
+   * The key expires this long after the record's append time, unless a later record of the key
+   * precedes that moment: 1 ms to 100,000 days, or 0 for never. From then on, reads by key, lists
+   * and conditions treat the key as deleted, and the server appends a tombstone. If the field is
+   * absent, the topic's `key_ttl` is stored here. Setting it needs the `delete` permission. A
+   * tombstone or a record without a key cannot have it.
+   *
+   * @generated from field: google.protobuf.Duration ttl = 1701;
+   */
+  ttl?: Duration | undefined;
+
+  /**
+   * Why the server has appended this tombstone. An append cannot set it: the value is ignored.
+   *
+   * @generated from field: proglog.v1.DeletionCause deletion_cause = 1702;
+   */
+  deletionCause: DeletionCause;
 };
 
 /**
@@ -241,6 +261,47 @@ export const LeaderHintSchema: GenMessage<LeaderHint> = /*@__PURE__*/
   messageDesc(file_proglog_v1_record, 3);
 
 /**
+ * DeletionCause says how a tombstone came about.
+ *
+ * @generated from enum proglog.v1.DeletionCause
+ */
+export const DeletionCause = {
+  /**
+   * A client has appended the tombstone, or the record is no tombstone.
+   *
+   * @generated from enum value: DELETION_CAUSE_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED: 0,
+
+  /**
+   * LogService.DeleteKeys has deleted the key. The erasure of its records begins at once.
+   *
+   * @generated from enum value: DELETION_CAUSE_DELETE_KEYS = 1;
+   */
+  DELETE_KEYS: 1,
+
+  /**
+   * The `ttl` of the key's latest record has passed. The key's jobs still run.
+   *
+   * @generated from enum value: DELETION_CAUSE_EXPIRY = 2;
+   */
+  EXPIRY: 2,
+} as const;
+
+/**
+ * DeletionCause says how a tombstone came about.
+ *
+ * @generated from enum proglog.v1.DeletionCause
+ */
+export type DeletionCause = (typeof DeletionCause)[keyof typeof DeletionCause] | UnknownEnum;
+
+/**
+ * Describes the enum proglog.v1.DeletionCause.
+ */
+export const DeletionCauseSchema: GenEnum<DeletionCause> = /*@__PURE__*/
+  enumDesc(file_proglog_v1_record, 0);
+
+/**
  * Durability describes which failures an acknowledged batch survives. Higher values are
  * stronger guarantees.
  *
@@ -291,7 +352,7 @@ export type Durability = (typeof Durability)[keyof typeof Durability] | UnknownE
  * Describes the enum proglog.v1.Durability.
  */
 export const DurabilitySchema: GenEnum<Durability> = /*@__PURE__*/
-  enumDesc(file_proglog_v1_record, 0);
+  enumDesc(file_proglog_v1_record, 1);
 
 /**
  * ReadConsistency specifies how up to date a read must be. At every level, reads return
@@ -354,7 +415,7 @@ export type ReadConsistency = (typeof ReadConsistency)[keyof typeof ReadConsiste
  * Describes the enum proglog.v1.ReadConsistency.
  */
 export const ReadConsistencySchema: GenEnum<ReadConsistency> = /*@__PURE__*/
-  enumDesc(file_proglog_v1_record, 1);
+  enumDesc(file_proglog_v1_record, 2);
 
 /**
  * ReadDirection is the order in which records are returned.
@@ -401,5 +462,5 @@ export type ReadDirection = (typeof ReadDirection)[keyof typeof ReadDirection] |
  * Describes the enum proglog.v1.ReadDirection.
  */
 export const ReadDirectionSchema: GenEnum<ReadDirection> = /*@__PURE__*/
-  enumDesc(file_proglog_v1_record, 2);
+  enumDesc(file_proglog_v1_record, 3);
 

@@ -1,3 +1,6 @@
+import datetime
+
+from google.protobuf import duration_pb2 as _duration_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
@@ -6,6 +9,12 @@ from collections.abc import Iterable as _Iterable, Mapping as _Mapping
 from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
+
+class DeletionCause(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    DELETION_CAUSE_UNSPECIFIED: _ClassVar[DeletionCause]
+    DELETION_CAUSE_DELETE_KEYS: _ClassVar[DeletionCause]
+    DELETION_CAUSE_EXPIRY: _ClassVar[DeletionCause]
 
 class Durability(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -25,6 +34,9 @@ class ReadDirection(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     READ_DIRECTION_UNSPECIFIED: _ClassVar[ReadDirection]
     READ_DIRECTION_OLDEST_FIRST: _ClassVar[ReadDirection]
     READ_DIRECTION_NEWEST_FIRST: _ClassVar[ReadDirection]
+DELETION_CAUSE_UNSPECIFIED: DeletionCause
+DELETION_CAUSE_DELETE_KEYS: DeletionCause
+DELETION_CAUSE_EXPIRY: DeletionCause
 DURABILITY_UNSPECIFIED: Durability
 DURABILITY_NOT_SYNCED: Durability
 DURABILITY_SYNCED_ONE: Durability
@@ -37,20 +49,24 @@ READ_DIRECTION_OLDEST_FIRST: ReadDirection
 READ_DIRECTION_NEWEST_FIRST: ReadDirection
 
 class Record(_message.Message):
-    __slots__ = ("key", "value", "headers", "client_time_unix_us", "deletion", "erases")
+    __slots__ = ("key", "value", "headers", "client_time_unix_us", "deletion", "erases", "ttl", "deletion_cause")
     KEY_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     HEADERS_FIELD_NUMBER: _ClassVar[int]
     CLIENT_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
     DELETION_FIELD_NUMBER: _ClassVar[int]
     ERASES_FIELD_NUMBER: _ClassVar[int]
+    TTL_FIELD_NUMBER: _ClassVar[int]
+    DELETION_CAUSE_FIELD_NUMBER: _ClassVar[int]
     key: bytes
     value: bytes
     headers: _containers.RepeatedCompositeFieldContainer[Header]
     client_time_unix_us: int
     deletion: bool
     erases: bool
-    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., client_time_unix_us: _Optional[int] = ..., deletion: _Optional[bool] = ..., erases: _Optional[bool] = ...) -> None: ...
+    ttl: _duration_pb2.Duration
+    deletion_cause: DeletionCause
+    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., client_time_unix_us: _Optional[int] = ..., deletion: _Optional[bool] = ..., erases: _Optional[bool] = ..., ttl: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., deletion_cause: _Optional[_Union[DeletionCause, str]] = ...) -> None: ...
 
 class Header(_message.Message):
     __slots__ = ("name", "value", "is_null")

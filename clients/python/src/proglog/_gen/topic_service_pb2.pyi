@@ -67,7 +67,7 @@ class Topic(_message.Message):
     def __init__(self, name: _Optional[str] = ..., id: _Optional[int] = ..., create_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., effective_settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., kafka_configs: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class TopicSettings(_message.Message):
-    __slots__ = ("max_record_bytes", "max_segment_bytes", "max_segment_records", "retention_age", "retention_bytes", "replication_factor", "conflict_window_records", "compaction", "compaction_min_lag", "compaction_max_lag", "deletion_retention", "deduplication_window", "stamp_writer", "max_delay", "partitions", "partitioning", "compression", "transactions", "key_index", "prefix_delimiter", "erase_deleted_keys")
+    __slots__ = ("max_record_bytes", "max_segment_bytes", "max_segment_records", "retention_age", "retention_bytes", "replication_factor", "conflict_window_records", "compaction", "compaction_min_lag", "compaction_max_lag", "deletion_retention", "deduplication_window", "stamp_writer", "max_delay", "partitions", "partitioning", "compression", "transactions", "key_index", "prefix_delimiter", "erase_deleted_keys", "key_ttl")
     MAX_RECORD_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_SEGMENT_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_SEGMENT_RECORDS_FIELD_NUMBER: _ClassVar[int]
@@ -89,6 +89,7 @@ class TopicSettings(_message.Message):
     KEY_INDEX_FIELD_NUMBER: _ClassVar[int]
     PREFIX_DELIMITER_FIELD_NUMBER: _ClassVar[int]
     ERASE_DELETED_KEYS_FIELD_NUMBER: _ClassVar[int]
+    KEY_TTL_FIELD_NUMBER: _ClassVar[int]
     max_record_bytes: int
     max_segment_bytes: int
     max_segment_records: int
@@ -110,7 +111,8 @@ class TopicSettings(_message.Message):
     key_index: KeyIndexMode
     prefix_delimiter: str
     erase_deleted_keys: bool
-    def __init__(self, max_record_bytes: _Optional[int] = ..., max_segment_bytes: _Optional[int] = ..., max_segment_records: _Optional[int] = ..., retention_age: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., replication_factor: _Optional[int] = ..., conflict_window_records: _Optional[int] = ..., compaction: _Optional[bool] = ..., compaction_min_lag: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., compaction_max_lag: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., deletion_retention: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., deduplication_window: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., stamp_writer: _Optional[bool] = ..., max_delay: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., partitions: _Optional[int] = ..., partitioning: _Optional[_Union[Partitioning, str]] = ..., compression: _Optional[bool] = ..., transactions: _Optional[bool] = ..., key_index: _Optional[_Union[KeyIndexMode, str]] = ..., prefix_delimiter: _Optional[str] = ..., erase_deleted_keys: _Optional[bool] = ...) -> None: ...
+    key_ttl: _duration_pb2.Duration
+    def __init__(self, max_record_bytes: _Optional[int] = ..., max_segment_bytes: _Optional[int] = ..., max_segment_records: _Optional[int] = ..., retention_age: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., replication_factor: _Optional[int] = ..., conflict_window_records: _Optional[int] = ..., compaction: _Optional[bool] = ..., compaction_min_lag: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., compaction_max_lag: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., deletion_retention: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., deduplication_window: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., stamp_writer: _Optional[bool] = ..., max_delay: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., partitions: _Optional[int] = ..., partitioning: _Optional[_Union[Partitioning, str]] = ..., compression: _Optional[bool] = ..., transactions: _Optional[bool] = ..., key_index: _Optional[_Union[KeyIndexMode, str]] = ..., prefix_delimiter: _Optional[str] = ..., erase_deleted_keys: _Optional[bool] = ..., key_ttl: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class PartitionStatus(_message.Message):
     __slots__ = ("partition", "status", "error", "settings_differ")

@@ -14,6 +14,10 @@ pub struct Record {
     pub deletion: bool,
     #[prost(bool, optional, tag = "1700")]
     pub erases: ::core::option::Option<bool>,
+    #[prost(message, optional, tag = "1701")]
+    pub ttl: ::core::option::Option<::prost_types::Duration>,
+    #[prost(enumeration = "DeletionCause", tag = "1702")]
+    pub deletion_cause: i32,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -46,6 +50,36 @@ pub struct LeaderHint {
     pub address: ::prost::alloc::string::String,
     #[prost(uint64, tag = "3")]
     pub term: u64,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DeletionCause {
+    Unspecified = 0,
+    DeleteKeys = 1,
+    Expiry = 2,
+}
+impl DeletionCause {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DELETION_CAUSE_UNSPECIFIED",
+            Self::DeleteKeys => "DELETION_CAUSE_DELETE_KEYS",
+            Self::Expiry => "DELETION_CAUSE_EXPIRY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DELETION_CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+            "DELETION_CAUSE_DELETE_KEYS" => Some(Self::DeleteKeys),
+            "DELETION_CAUSE_EXPIRY" => Some(Self::Expiry),
+            _ => None,
+        }
+    }
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -1092,6 +1126,8 @@ pub struct TopicSettings {
     pub prefix_delimiter: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(bool, optional, tag = "26")]
     pub erase_deleted_keys: ::core::option::Option<bool>,
+    #[prost(message, optional, tag = "27")]
+    pub key_ttl: ::core::option::Option<::prost_types::Duration>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]

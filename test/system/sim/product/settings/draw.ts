@@ -40,6 +40,7 @@ export const TOPIC_CHOICES: TopicChoices = {
   compactionMinLagMs: [0, 0, 0, 3_000, 3_000, DAY_MS],
   compactionMaxLagMs: [0, 1_000, 1_000, 3_000, 3_000],
   deletionRetentionMs: [0, 1_000, DAY_MS],
+  keyTtlMs: [0],
   maxDelayMs: [0, 1_000, DAY_MS],
   deduplicationWindowMs: [1_000, DAY_MS],
   stampWriter: [0, 1],
