@@ -26,6 +26,7 @@ export const FEATURES = {
   keptTombstones: [26, "A Kafka producer's batch with null values stays compressed."],
   wholeTopics: [26, "A request that names a partitioned topic covers all of its partitions."],
   keyExpiry: [26, "A key can expire."],
+  deletionCause: [26, "`DeleteKeys` begins the erasure of its keys at once."],
 } as const;
 
 type Feature = keyof typeof FEATURES;

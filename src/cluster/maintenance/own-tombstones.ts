@@ -1,4 +1,5 @@
 import { hasReason } from "../../base/errors.ts";
+import type { DeletionCause } from "../../topics/records/deletion-cause.ts";
 import { encodeRecords } from "../../topics/records/record.ts";
 import { DELETED_LABEL } from "../../topics/records/stream-keys.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
@@ -8,6 +9,7 @@ const WRITER = "proglog";
 
 /**
  * Appends a tombstone for each key.
+ * @param cause needs feature level 26
  * @returns false if it has appended none, because one of the keys may have a record from `since` on
  * @throws as `Partition.produce`
  */
@@ -15,10 +17,11 @@ export async function deleteKeys(
   { handle }: LocalReplica,
   keys: readonly Uint8Array[],
   since: number,
+  cause?: DeletionCause,
 ): Promise<boolean> {
   if (keys.length === 0) return true;
   const records = encodeRecords(
-    keys.map((key) => ({ key, label: DELETED_LABEL, isTombstone: true })),
+    keys.map((key) => ({ key, label: DELETED_LABEL, isTombstone: true, cause })),
   );
   try {
     await handle.produce({ records, unchanged: { keys, since } }, { sender: { writer: WRITER } });

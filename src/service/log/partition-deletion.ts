@@ -1,16 +1,18 @@
 /* `DeleteKeys` at the leader of one partition. */
 import { hasReason, ProglogError } from "../../base/errors.ts";
+import { LEVELS } from "../../base/features.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
 import { ERASE_OFF } from "../../base/setting-definitions.ts";
 import { erasureOff } from "../../topics/definitions/errors.ts";
+import { CAUSE_DELETE_KEYS } from "../../topics/records/deletion-cause.ts";
 import { checkKeyBelongs } from "../../topics/records/partitioning.ts";
 import { encodeRecords } from "../../topics/records/record.ts";
 import { namesStates } from "../../topics/records/stream-records.ts";
 import type { Partition } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
-import { checkAppend } from "./append.ts";
+import { checkBatchSize } from "./append.ts";
 import { readDeletableKeys } from "./deletable-keys.ts";
 import { ERASURE, firstPlaceIn, JOBS, type Place } from "./deletion-progress.ts";
 import {
@@ -134,11 +136,13 @@ export class PartitionDeletion {
 
   async #append(keys: readonly Uint8Array[]): Promise<void> {
     const context = this.#context;
-    const records = encodeRecords(keys.map((key) => ({ key, isTombstone: true })));
-    const batch = { topic: this.#request.topic, records };
-    checkAppend(batch, context.server.limits);
+    const hasCause = this.#node.view.access.featureLevel >= LEVELS.deletionCause;
+    const cause = hasCause ? CAUSE_DELETE_KEYS : undefined;
+    const records = encodeRecords(keys.map((key) => ({ key, isTombstone: true, cause })));
+    const size = { byteCount: records.bytes.length, recordCount: records.count };
+    checkBatchSize(size, context.server.limits);
     await this.#topic
-      .produce(batch, { caller: context, span: context.span, sender: context })
+      .produce({ records }, { caller: context, span: context.span, sender: context })
       .catch((thrown: unknown) => this.#writeFailed(thrown));
   }
 

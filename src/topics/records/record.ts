@@ -11,6 +11,7 @@ import {
   HEADER_VALUE_TAG,
   RECORD_CLIENT_TIME_UNIX_US_NUMBER,
   RECORD_CLIENT_TIME_UNIX_US_TAG,
+  RECORD_DELETION_CAUSE_NUMBER,
   RECORD_DELETION_NUMBER,
   RECORD_DELETION_TAG,
   RECORD_ERASES_NUMBER,
@@ -30,6 +31,7 @@ import {
   VARINT,
   varintValue,
 } from "../../storage/record-fields.ts";
+import { type DeletionCause, RECORD_DELETION_CAUSE_TAG } from "./deletion-cause.ts";
 import { isClosedHeader } from "./stream-records.ts";
 
 /**
@@ -57,7 +59,7 @@ const SERVER_HEADER = /^proglog-(?:id|not-before|original-offset|writer)$/;
 const SERVER_HEADER_BYTES_MAX = 48;
 
 /** The fault of a record that is valid once {@link dropServerHeaders} has been applied, unless it has another one. */
-export const HAS_SERVER_HEADER = "it has a header that only the server can set";
+export const HAS_SERVER_HEADER = "it has a header or a field that only the server can set";
 
 /**
  * What is wrong with the record in [start, end), a noun phrase; undefined when it is a whole,
@@ -215,7 +217,7 @@ export function isServerHeader(name: string): boolean {
   return SERVER_HEADER.test(name.toUpperCase().toLowerCase().replaceAll("i\u0307", "i"));
 }
 
-/** Copies records, which may be invalid, without the headers of the server. All other bytes stay as they are. */
+/** Copies records, which may be invalid, without the headers of the server and `deletion_cause`. All other bytes stay as they are. */
 export function dropServerHeaders({ bytes, count, ...spans }: RecordSpans): RecordSpans {
   const kept = new ByteWriter((spans.ends[count - 1] ?? 0) - (spans.starts[0] ?? 0));
   const [starts, ends] = [new Uint32Array(count), new Uint32Array(count)];
@@ -224,7 +226,8 @@ export function dropServerHeaders({ bytes, count, ...spans }: RecordSpans): Reco
     starts[at] = kept.size;
     let [keptFrom, fieldStart] = [0, 0];
     eachField(record, (tag, start, end) => {
-      if (tag === RECORD_HEADERS_TAG && hasServerName(record.subarray(start, end))) {
+      const isHeader = tag === RECORD_HEADERS_TAG && hasServerName(record.subarray(start, end));
+      if (isHeader || tag === RECORD_DELETION_CAUSE_TAG) {
         kept.raw(record.subarray(keptFrom, fieldStart));
         keptFrom = end;
       }
@@ -288,6 +291,8 @@ export interface RecordFields {
   /** The name of a header without a value. */
   readonly label?: string | undefined;
   readonly isTombstone?: boolean;
+  /** For a tombstone. It needs feature level 26. */
+  readonly cause?: DeletionCause | undefined;
 }
 
 /** Encodes records side by side. Empty fields are omitted, as protobuf libraries omit them. */
@@ -295,7 +300,7 @@ export function encodeRecords(records: readonly RecordFields[]): RecordSpans<Uin
   const count = records.length;
   const [starts, ends] = [new Uint32Array(count), new Uint32Array(count)];
   const writer = new ByteWriter();
-  for (const [at, { key, value, label, isTombstone: isDeletion }] of records.entries()) {
+  for (const [at, { key, value, label, isTombstone: isDeletion, cause }] of records.entries()) {
     starts[at] = writer.size;
     if (key?.length) writer.u8(RECORD_KEY_TAG).sized(key);
     if (value?.length) writer.u8(RECORD_VALUE_TAG).sized(value);
@@ -304,6 +309,7 @@ export function encodeRecords(records: readonly RecordFields[]): RecordSpans<Uin
         .u8(RECORD_HEADERS_TAG)
         .sized(new ByteWriter().u8(HEADER_NAME_TAG).text(label).finish());
     if (isDeletion === true) writer.u8(RECORD_DELETION_TAG).u8(1);
+    if (cause !== undefined) writer.varint(RECORD_DELETION_CAUSE_TAG).u8(cause);
     ends[at] = writer.size;
   }
   return { bytes: writer.finish(), starts, ends, count };
@@ -352,6 +358,8 @@ function findFault(
       fault = findFault(bytes, field.start, at, "header");
     } else if (kind === "record" && number === RECORD_DELETION_NUMBER) {
       checked.deletionCount += 1;
+    } else if (kind === "record" && number === RECORD_DELETION_CAUSE_NUMBER) {
+      fault = HAS_SERVER_HEADER;
     } else if (kind === "header" && number === HEADER_NAME_NUMBER) {
       fault = findNameFault(bytes, field.start, at);
     }
@@ -375,6 +383,7 @@ function wireTypeOf(kind: "record" | "header", number: number): number | undefin
     case RECORD_CLIENT_TIME_UNIX_US_NUMBER:
     case RECORD_DELETION_NUMBER:
     case RECORD_ERASES_NUMBER:
+    case RECORD_DELETION_CAUSE_NUMBER:
       return VARINT;
     default:
       return undefined;
