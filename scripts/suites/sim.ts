@@ -12,6 +12,7 @@
  *
  *   --replicas    runs the narrow simulation of one partition's replicas (test/system/sim/replicas/); it takes --seed,
  *                 --seeds, --minutes, --log and --mutant, with the mutants of that directory
+ *   --focus NAME  with --replicas, makes some rare events frequent (test/system/sim/replicas/focus.ts)
  *   --release V   with --replicas, runs at the feature level of that release, and compares each entry with its state machine
  *   --product     runs the model of the whole product (test/system/sim/product/) instead of that of replication
  *   --kafka       runs only the part of that model that tests Kafka's clients, with more faults
@@ -49,6 +50,7 @@ const VIOLATIONS_SHOWN = 10;
 const { values: options } = parseArgs({
   options: {
     replicas: { type: "boolean" },
+    focus: { type: "string" },
     release: { type: "string" },
     product: { type: "boolean" },
     settings: { type: "boolean" },

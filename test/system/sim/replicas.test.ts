@@ -9,16 +9,14 @@ import { seedsFromEnv } from "../../support/prng.ts";
 import { fromTier, isAtLeast } from "../../support/tier.ts";
 import { GENERATORS } from "./replicas/commands.ts";
 import { ACTIVITIES } from "./replicas/faults.ts";
+import { FOCUSES, type FocusName } from "./replicas/focus.ts";
 import { REPLICA_MUTANTS } from "./replicas/mutants.ts";
 import { type ReplicasResult, runReplicas } from "./replicas/run.ts";
 
 const SEED_COUNT = isAtLeast("release") ? 200 : 10;
 
-/**
- * About one seed in seven finds a mutant, and the search ends there. Every change of the product changes all runs, so it may
- * continue beyond CI's seeds.
- */
-const MUTANT_SEED_COUNT_MAX = 60;
+/** Most seeds of its focus find a mutant, and the search ends at the first. Every change of the product changes all runs. */
+const MUTANT_SEED_COUNT_MAX = 20;
 
 const results = new Map<number, ReplicasResult>();
 
@@ -30,6 +28,17 @@ for (const seed of seedsFromEnv(SEED_COUNT)) {
     assert.deepEqual(result.violations, [], `${result.violations.join("\n")}\n${replay}`);
     assert.ok(result.counts.has("command: append"), replay);
   });
+}
+
+// These runs also show that a search below fails only because of its mutant.
+for (const focus of Object.keys(FOCUSES) as FocusName[]) {
+  for (const seed of seedsFromEnv(SEED_COUNT / 10)) {
+    test(`replicas agree in a run with a focus on ${focus} (seed ${seed})`, async () => {
+      const { violations } = await runReplicas(seed, { focus });
+      const replay = `Repeat it: npm run suite -- sim --replicas --focus ${focus} --seed ${seed} --log`;
+      assert.deepEqual(violations, [], `${violations.join("\n")}\n${replay}`);
+    });
+  }
 }
 
 for (const [name, { violation }] of Object.entries(REPLICA_MUTANTS)) {

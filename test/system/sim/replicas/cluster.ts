@@ -13,6 +13,7 @@ import { SimNetwork } from "../../../../src/testing/sim-network.ts";
 import type { Draw } from "../draw.ts";
 import { drawSizes } from "../sizes.ts";
 import { Violations } from "../violation.ts";
+import type { Focus } from "./focus.ts";
 import { Versions } from "./versions.ts";
 import { WrongOutcome } from "./wrong-outcome.ts";
 
@@ -25,6 +26,13 @@ const SHORT_TIMEOUTS = { tickMs: 50, electionTicks: 6, snapshotTicksMax: 100 };
 export interface PlacedReplica extends LocalReplica {
   readonly server: Machine;
   readonly node: Node;
+}
+
+interface ClusterOptions {
+  /** A replica may apply an entry wrongly. */
+  readonly mayErr: boolean;
+  readonly focus: Focus | undefined;
+  readonly print: ((line: string) => void) | undefined;
 }
 
 /** Whole nodes without front ends, on simulated machines, and what the parts of a run share. */
@@ -40,6 +48,7 @@ export class Cluster {
   /** The servers that the operator has stopped. */
   readonly stopped = new Set<Machine>();
   readonly wrong: WrongOutcome;
+  readonly focus: Focus | undefined;
   /** The topic under test. A restore replaces it. */
   topic = "t";
   /** The entries that any replica has applied. */
@@ -53,8 +62,8 @@ export class Cluster {
   readonly #versions: Versions;
   readonly #print: ((line: string) => void) | undefined;
 
-  /** @param mayErr whether a replica may apply an entry wrongly */
-  constructor(draw: Draw, core: RaftCore, mayErr: boolean, print?: (line: string) => void) {
+  constructor(draw: Draw, core: RaftCore, { mayErr, focus, print }: ClusterOptions) {
+    this.focus = focus;
     this.#print = print;
     this.network = new SimNetwork({ clock: this.clock, random: draw.fork().random });
     const names = ["a", "b", "c", "d", "e"].slice(0, draw.one([3, 3, 3, 3, 3, 3, 4, 5]));
@@ -164,7 +173,7 @@ export class Cluster {
 
   async #open(server: Machine, parts: ServerParts, draw: Draw) {
     await this.onStart(server);
-    const sizes = drawSizes(draw);
+    const sizes = { ...drawSizes(draw), ...this.focus?.sizes };
     // Maintenance writes checkpoints too, so a long journal stays long only if that is rare.
     const isRare = (sizes.checkpointBytes ?? 0) >= MIB;
     const settings = {
@@ -172,6 +181,7 @@ export class Cluster {
       raftLimits: { ...sizes.raftLimits, ...SHORT_TIMEOUTS },
       retentionIntervalMs: isRare ? 6_000 : draw.scaled(100, 500),
       ...(this.wrong.isPlanned && { comparisonIntervalMs: draw.scaled(100, 1_000) }),
+      ...this.focus?.sizes,
     };
     this.trace(() => `${server.name} has the sizes ${JSON.stringify(settings)}`);
     const node = await Node.open({

@@ -71,6 +71,7 @@ export class Faults {
   readonly #evictionChances = new WeakMap<PartitionMachine, number>();
   /** Some seeds mostly stop a server during its copies. The others mostly change the leader, which ends a copy too early for that. */
   readonly #prefersRestarts: boolean;
+  readonly #abandonsCopies: boolean;
   #isActive = false;
   /** No further fault is injected, so that a copy can finish. */
   #isPaused = false;
@@ -82,10 +83,11 @@ export class Faults {
     this.#corrupting = draw.one(cluster.servers);
     this.#faults = [
       ...Object.entries(this.#absences),
-      ...draw.some(Object.entries(this.#others), 0.35),
+      ...draw.some(Object.entries(this.#others), cluster.focus === undefined ? 0.35 : 0),
     ];
     for (const activity of ACTIVITIES) this.#arm(activity);
-    this.#prefersRestarts = draw.chance(0.35);
+    this.#abandonsCopies = cluster.focus?.abandonsCopies === true;
+    this.#prefersRestarts = !this.#abandonsCopies && draw.chance(0.35);
     cluster.onStart = async (server) => {
       server.life?.fs.onStep((_step, operation, path) => {
         if (operation === "rename" && path.endsWith(CHECKPOINT_PENDING_NAME))
@@ -177,7 +179,8 @@ export class Faults {
     const [cluster, draw] = [this.#cluster, this.#draw];
     this.#isActive = true;
     this.#setLinks();
-    void this.#injectAtAnyTime();
+    if (!this.#abandonsCopies) void this.#injectAtAnyTime();
+    const usually = this.#abandonsCopies ? 1 : 0.8;
     const wrongRound = cluster.wrong.isPlanned ? draw.integer(0, ROUND_COUNT - 2) : undefined;
     for (let round = 0; round < ROUND_COUNT; round += 1) {
       await this.#awaitEntries(draw.integer(1, 6));
@@ -194,13 +197,16 @@ export class Faults {
         cluster.wrong.aimAt(draw.one(cluster.servers.filter((one) => one !== server)));
       // Replicas drop entries and compact at different times, so they offer the follower different ways to catch up.
       const late = draw.maybe(
-        0.8,
+        usually,
         () => draw.any(cluster.replicas().filter((one) => one.server !== server))?.server,
       );
       const release = late?.life?.fs.hold({ op: "sync", path: /^topics\/[1-9].*checkpoint/ });
       await this.#awaitEntries(draw.integer(8, 24));
-      if (draw.chance(0.8)) await this.#compact(late);
-      if (draw.chance(0.8)) await this.#transfer(server, "shortest");
+      if (draw.chance(usually)) await this.#compact(late);
+      if (this.#abandonsCopies) await this.#dropEntries(server, late);
+      if (draw.chance(usually)) await this.#transfer(server, "shortest");
+      if (this.#abandonsCopies)
+        await cluster.until(STEP_MS_MAX, () => (cluster.leader()?.server ?? late) !== late);
       if (round === wrongRound && draw.chance(0.5)) await this.#restartAfterReport(server);
       this.#arm("copied piece");
       comeBack?.end();
@@ -215,16 +221,7 @@ export class Faults {
     const cluster = this.#cluster;
     if (!(await cluster.until(ROUND_MS_MAX, () => cluster.wrong.isReported))) return;
     cluster.count("restart after a report");
-    for (const replica of cluster.replicas().filter(({ server }) => server !== behind)) {
-      const { server, node, raft, checkpointer } = replica;
-      const { replicaId, appliedIndex, appliedTerm } = raft;
-      const dropEntries = async () => {
-        if (!(await checkpointer.checkpoint()) || checkpointer.isStopped) return;
-        node.work.journal.setCheckpoint(replicaId, appliedIndex, appliedTerm);
-        await node.work.journal.freeFiles();
-      };
-      await Promise.race([cluster.attempt(server, dropEntries), cluster.wait(STEP_MS_MAX)]);
-    }
+    await this.#dropEntries(behind);
     for (const replica of cluster.replicas().filter(({ server }) => server !== behind)) {
       const { server } = replica;
       this.#absent.get(server)?.end();
@@ -238,6 +235,21 @@ export class Faults {
     for (const absence of [...this.#absent.values()]) absence.end();
     await cluster.wait(ROUND_MS_MAX);
     this.#isPaused = false;
+  }
+
+  /** The other servers drop their applied entries, so a replica that is behind needs a copy from them. */
+  async #dropEntries(...excepted: readonly (Machine | undefined)[]): Promise<void> {
+    const cluster = this.#cluster;
+    for (const replica of cluster.replicas().filter(({ server }) => !excepted.includes(server))) {
+      const { server, node, raft, checkpointer } = replica;
+      const { replicaId, appliedIndex, appliedTerm } = raft;
+      const dropEntries = async () => {
+        if (!(await checkpointer.checkpoint()) || checkpointer.isStopped) return;
+        node.work.journal.setCheckpoint(replicaId, appliedIndex, appliedTerm);
+        await node.work.journal.freeFiles();
+      };
+      await Promise.race([cluster.attempt(server, dropEntries), cluster.wait(STEP_MS_MAX)]);
+    }
   }
 
   async #injectAtAnyTime(): Promise<void> {
@@ -323,6 +335,7 @@ export class Faults {
   #step(server: Machine, path: string): void {
     if (!this.#isActive || !(path === PIECE || path.startsWith("topics/"))) return;
     const activity = path === PIECE ? "copied piece" : this.#activityOf(server, path);
+    if (this.#abandonsCopies && activity !== "copied piece") return;
     this.#stepsLeft[activity] -= 1;
     if (this.#stepsLeft[activity] > 0) return;
     this.#arm(activity);
@@ -338,6 +351,10 @@ export class Faults {
       this.#delayCopy(server);
       return;
     }
+    if (this.#abandonsCopies) {
+      this.#abandonCopy(server);
+      return;
+    }
     const changesLeader = this.#draw.chance(activity === "copied piece" ? 0.8 : 0.2);
     const faults = changesLeader ? Object.entries(this.#leaderChanges) : this.#faults;
     // The work stalls, since it would otherwise be done before a change of the leader takes effect.
@@ -346,6 +363,12 @@ export class Faults {
       this.#cluster.clock.schedule(this.#draw.integer(0, changesLeader ? 400 : 50), release);
     // Not within the operation of the disk.
     queueMicrotask(() => this.#inject(server, `during a ${activity}, at ${path}`, faults));
+  }
+
+  #abandonCopy(server: Machine): void {
+    const release = server.life?.fs.hold({ op: "sync", path: /^topics/ });
+    if (release) this.#cluster.clock.schedule(STEP_MS_MAX, release);
+    queueMicrotask(() => void this.#transfer(server, "longest"));
   }
 
   /** A copy that has taken long enough saves its progress. It is then stopped, so that it continues after a restart. */

@@ -1,17 +1,23 @@
 import type { Edit } from "../../../support/edited-sources.ts";
+import type { FocusName } from "./focus.ts";
 
 const MACHINE = "src/topics/replica/partition-machine.ts";
 const ERASER = "src/topics/erasure/key-eraser.ts";
 
 interface Mutant {
   readonly edits: readonly Edit[];
+  /** What its report says. A search continues after other violations. */
+  readonly violation: RegExp;
+  /** The kind of run in which most seeds find it. */
+  readonly focus?: FocusName;
 }
 
 /** Faults that the product has had, or could easily have. The seeds of CI must find each. */
-export const REPLICA_MUTANTS: Readonly<Record<string, Mutant & { readonly violation: RegExp }>> = {
+export const REPLICA_MUTANTS: Readonly<Record<string, Mutant>> = {
   // Up to version 0.18.0, only a copy behind a gap was cut off, and an entry skipped the offsets that the log had.
   "applies entries over an unfinished copy": {
     violation: /lacks (offset )?\d+|differ in the outcomes/,
+    focus: "copies",
     edits: [
       [
         MACHINE,
@@ -44,6 +50,7 @@ export const REPLICA_MUTANTS: Readonly<Record<string, Mutant & { readonly violat
   },
   "serves erased records until its files are rewritten": {
     violation: /which is (erased|hidden)/,
+    focus: "erasures",
     edits: [
       [
         "src/topics/erasure/erased-filter.ts",
@@ -54,10 +61,12 @@ export const REPLICA_MUTANTS: Readonly<Record<string, Mutant & { readonly violat
   },
   "erases the records after a tombstone": {
     violation: /lacks (offset )?\d+/,
+    focus: "erasures",
     edits: [[ERASER, "deleted.get(bytes, key) > after", "deleted.get(bytes, key) > 0"]],
   },
   "keeps the erased records of its open segment": {
     violation: /which is (erased|hidden)|has not removed|differ at/,
+    focus: "erasures",
     edits: [[ERASER, "if (wasOpen) log.roll();", "if (wasOpen) return;"]],
   },
 };
@@ -65,6 +74,7 @@ export const REPLICA_MUTANTS: Readonly<Record<string, Mutant & { readonly violat
 /** Faults that only a replica of the previous release reveals. */
 export const RELEASE_MUTANTS: Readonly<Record<string, Mutant>> = {
   "counts append times differently": {
+    violation: /Release \S+ differs at index \d+ /,
     edits: [
       [
         "src/topics/state/partition-state.ts",

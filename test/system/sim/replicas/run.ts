@@ -10,13 +10,14 @@
  *
  * `witness.ts` compares the replicas after every entry, and `reads.ts` compares every read with `history.ts`. In some runs,
  * one replica applies an entry wrongly (`wrong-outcome.ts`), and `operator.ts` ends a difference that no majority decides.
- * A run can also compare each entry with the state machine of a release (`released-replica.ts`).
+ * A run can also compare each entry with the state machine of a release (`released-replica.ts`), or have a `focus.ts`.
  */
 import { seededCore } from "../../../../src/testing/open-server.ts";
 import { Draw } from "../draw.ts";
 import { Cluster } from "./cluster.ts";
 import { Ending } from "./ending.ts";
 import { Faults } from "./faults.ts";
+import { FOCUSES, type FocusName } from "./focus.ts";
 import { resolveDifferences } from "./operator.ts";
 import { Reads } from "./reads.ts";
 import { type ReleasedCode, ReleasedReplica } from "./released-replica.ts";
@@ -42,14 +43,19 @@ interface Options {
   readonly print?: ((line: string) => void) | undefined;
   /** The cluster stays at this release's feature level, and its state machine applies every entry too. */
   readonly release?: ReleasedCode | undefined;
+  readonly focus?: FocusName | undefined;
 }
 
 export async function runReplicas(
   seed: number,
-  { print, release }: Options = {},
+  { print, release, focus }: Options = {},
 ): Promise<ReplicasResult> {
   const draw = new Draw(seed);
-  const cluster = new Cluster(draw.fork(), await seededCore(seed), release === undefined, print);
+  const cluster = new Cluster(draw.fork(), await seededCore(seed), {
+    mayErr: release === undefined && focus === undefined,
+    focus: focus && FOCUSES[focus],
+    print,
+  });
   const released = release && new ReleasedReplica(release, cluster);
   const witness = new Witness(cluster, released);
   const { clock, violations, counts } = cluster;
@@ -94,7 +100,8 @@ async function runPhases(
     await cluster.wait(own.integer(500, 3_000));
     await restoreTopic(cluster, own);
   };
-  const restoring = !cluster.wrong.isPlanned && draw.chance(restoredPart) && restore(draw.fork());
+  const mayRestore = !cluster.wrong.isPlanned && cluster.focus === undefined;
+  const restoring = mayRestore && draw.chance(restoredPart) && restore(draw.fork());
   await Promise.all([faults.run().then(() => keepRunning(cluster, restoring)), restoring]);
   if (cluster.wrong.hasHappened) void resolveDifferences(cluster);
   // The operator is patient, and a full load meanwhile would only cost time.
@@ -127,6 +134,7 @@ async function form(cluster: Cluster, draw: Draw): Promise<void> {
   const { servers, topic } = cluster;
   const settings = {
     ...drawTopicSettings(draw),
+    ...cluster.focus?.settings,
     replicationFactor: draw.integer(3, servers.length),
   };
   for (const server of servers) server.start();

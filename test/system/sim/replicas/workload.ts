@@ -1,6 +1,6 @@
 import type { Draw } from "../draw.ts";
 import type { Cluster } from "./cluster.ts";
-import { GENERATORS } from "./commands.ts";
+import { type CommandKind, GENERATORS } from "./commands.ts";
 import type { Reads } from "./reads.ts";
 import { APPEND_FEATURES, type Clients, Turn } from "./turn.ts";
 
@@ -28,13 +28,20 @@ export class Workload {
     const mix = APPEND_FEATURES.map((name) => [name, draw.one([0, 0, 0.05, 0.2])]);
     this.#clients = {
       keyCount: draw.scaled(3, 50),
-      mix: { ...Object.fromEntries(mix), "unchanged keys": draw.one([0.1, 0.3, 0.6]) },
+      mix: {
+        ...Object.fromEntries(mix),
+        "unchanged keys": draw.one([0.1, 0.3, 0.6]),
+        ...cluster.focus?.mix,
+      },
       producers: new Map(),
       lastNumber: 0,
     };
-    this.#generators = Object.entries(GENERATORS).flatMap(([kind, [weight, generate]]) => {
+    this.#generators = Object.entries(GENERATORS).flatMap(([kind, [usual, generate]]) => {
       const factor = kind === "append" ? 2 : draw.one([0, 1, 2, 3]);
-      return Array.from({ length: Math.ceil(weight * factor) }, () => generate);
+      const weight = cluster.focus
+        ? (cluster.focus.weights[kind as CommandKind] ?? 0)
+        : usual * factor;
+      return Array.from({ length: Math.ceil(weight) }, () => generate);
     });
   }
 
