@@ -24,6 +24,9 @@ const PERIOD_MS = 15_000;
 /** The time after which a file that could not be renamed or deleted is tried again. */
 const HELD_RETRY_MS = 1_000;
 
+/** The zeros that replace its older content are synced only when it is used again. */
+type FreeFile = Pick<JournalFile, "sequence" | "contentFrom">;
+
 /**
  * The journal's files: makes the next one before it is needed, fills files with
  * zeros ahead of the flushes, and reuses files without live entries.
@@ -37,8 +40,8 @@ export class FileSet {
   /** From the oldest kept to the current one; the current one is the last. */
   readonly #files: JournalFile[];
   #next: JournalFile | undefined;
-  /** Names of free files. The oldest is used or deleted first, so that none keeps erased records for long. */
-  readonly #free: string[] = [];
+  /** The oldest is used or deleted first, so that none keeps erased records for long. */
+  readonly #free: FreeFile[] = [];
   /** Names of free files that will not be used again, and are not deleted yet. */
   readonly #unwanted = new Set<string>();
   /** Set while the next attempt at a held file waits. */
@@ -208,6 +211,20 @@ export class FileSet {
     return isGone;
   }
 
+  /** Whether the ordinary reuse of files has left nothing that was written up to this sequence, also after a power cut. */
+  async hasOverwritten(sequence: number): Promise<boolean> {
+    let isGone = false;
+    await this.#jobs.attempt(async () => {
+      const files = [...this.#files, ...this.#free, this.#next ?? this.current];
+      if (files.some(({ contentFrom }) => contentFrom <= sequence)) return;
+      if (this.#renamed !== undefined || this.#unwanted.size > 0) return;
+      // Some files may have been deleted instead.
+      await synced(this.#options.fs.syncDir(JOURNAL_DIR));
+      isGone = true;
+    });
+    return isGone;
+  }
+
   /**
    * Name of a kept file that another program has deleted, moved or replaced; undefined when all are there. Rejects when
    * that cannot be found out now.
@@ -281,7 +298,7 @@ export class FileSet {
       try {
         this.#next = await this.#make(sequence, bytes);
       } catch (error) {
-        const isReused = (this.#free[0] ?? freeName(sequence)) !== freeName(sequence);
+        const isReused = (this.#free[0]?.sequence ?? sequence) !== sequence;
         if (!isReused || !isHeldFile(error)) throw error;
         this.#giveUpOldestFree();
       }
@@ -294,8 +311,9 @@ export class FileSet {
    */
   async #make(sequence: number, bytes: number): Promise<JournalFile> {
     const { fs, random, sync } = this.#options;
-    const name = this.#free[0] ?? freeName(sequence);
-    if (this.#free.length === 0) this.#free.push(name);
+    if (this.#free.length === 0) this.#free.push({ sequence, contentFrom: sequence });
+    const formerSequence = elementAt(this.#free, 0).sequence;
+    const name = freeName(formerSequence);
     const salt = random.safeInteger();
     const plain = await fs.open(journalPath(name), { mode: "create" });
     try {
@@ -303,6 +321,7 @@ export class FileSet {
       await plain.write([encodeFileHead({ sequence, salt })], 0 as Position);
       const file = new JournalFile({ sequence, salt }, plain, Math.max(size, BLOCK_BYTES));
       await this.#allocator.fill(file, bytes);
+      file.contentFrom = formerSequence;
       await fs.rename(journalPath(name), journalPath(walName(sequence)));
       this.#dropOldestFree();
       await synced(fs.syncDir(JOURNAL_DIR));
@@ -344,7 +363,7 @@ export class FileSet {
   }
 
   #giveUpOldestFree(): void {
-    this.#unwanted.add(elementAt(this.#free, 0));
+    this.#unwanted.add(freeName(elementAt(this.#free, 0).sequence));
     this.#dropOldestFree();
   }
 
@@ -421,7 +440,7 @@ export class FileSet {
       const isKept = isUsual && file.sequence > this.retiredThrough && (await file.clearRest());
       this.#renamed = undefined;
       await file.close();
-      if (isKept) this.#free.push(name);
+      if (isKept) this.#free.push({ sequence: file.sequence, contentFrom: file.contentFrom });
       else this.#unwanted.add(name);
       // On a full disk, the next rename may need this space.
       await this.#deleteUnwanted();

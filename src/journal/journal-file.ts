@@ -20,6 +20,8 @@ export class JournalFile {
   endPosition: number;
   /** A part of it is corrupt, so the next flush begins another file. */
   isDamaged = false;
+  /** The earliest sequence whose entries it may have on the disk, from an earlier use. It is 0 if that is unknown. */
+  contentFrom = 0;
   #readerCount = 0;
   /** Its file system counts names. */
   #hadName = false;

@@ -46,8 +46,8 @@ export class Journal {
   readonly #writer: JournalWriter;
   readonly #files: FileSet;
   #closing: Promise<void> | undefined;
-  /** Whether files that are not retired may have entries of replicas that were removed. */
-  mayHaveRemovedReplicas = false;
+  /** Rises with each removal of a replica, whose entries stay in the files. It begins at 1 if they may have such entries. */
+  removalCount = 0;
   /** The journal was closed with all writes synced. */
   isStoppedCleanly = false;
 
@@ -100,8 +100,8 @@ export class Journal {
       writer.files.lookAhead();
       const journal = new Journal(recovery.info, recovery.replicas, writer);
       // A file that recorded a removal may be gone, while a reused one still has that replica's entries.
-      journal.mayHaveRemovedReplicas =
-        recovery.replicas.hasRemoved || writer.files.oldest.sequence > 1;
+      if (recovery.replicas.hasRemoved || writer.files.oldest.sequence > 1)
+        journal.removalCount = 1;
       return journal;
     } catch (error) {
       await recovery.closeAll();
@@ -243,19 +243,25 @@ export class Journal {
     await this.#synced({
       encode: (frames) => frames.addMark(FrameType.replicaRemoved, replicaId),
     });
-    this.mayHaveRemovedReplicas = true;
+    this.removalCount += 1;
+  }
+
+  /** No later file than this one gets an entry that has been dropped by now. */
+  get currentFile(): number {
+    return this.#files.current.sequence;
+  }
+
+  /** See {@link FileSet.hasOverwritten}. @throws {ProglogError} DISK_FAILED */
+  hasOverwritten(sequence: number): Promise<boolean> {
+    return this.#orFail(this.#files.hasOverwritten(sequence));
   }
 
   /**
    * Ends the use of all present files. After {@link deleteRetiredFiles}, no file has an entry that was dropped before
    * this call. @returns false if it must be called again @throws {ProglogError} DISK_FAILED
    */
-  async retireFiles(): Promise<boolean> {
-    const { mayHaveRemovedReplicas } = this;
-    this.mayHaveRemovedReplicas = false;
-    const isRetired = await this.#orFail(this.#files.retire());
-    if (!isRetired) this.mayHaveRemovedReplicas ||= mayHaveRemovedReplicas;
-    return isRetired;
+  retireFiles(): Promise<boolean> {
+    return this.#orFail(this.#files.retire());
   }
 
   /**

@@ -41,6 +41,24 @@ test("no old, free or reused file keeps a dropped entry, wherever the journal en
   }
 });
 
+for (const sync of ["always", "none"] as const)
+  test(`reuse overwrites dropped entries, and says so no earlier (sync ${sync})`, async () => {
+    for (let secretCount = 21; secretCount < 36; secretCount += 1) {
+      const { fs, journal } = await usedJournal(secretCount, sync, secretCount);
+      const lastFile = journal.currentFile;
+      for (let round = 0; !(await journal.hasOverwritten(lastFile)); round += 1) {
+        assert.ok(round < 40, "The files are not reused");
+        // These flushes are larger than the first ones, so the files end at other places.
+        await append(journal, [entry(1, journal.lastIndex(1) + 1, "x".repeat(9_000))]);
+        journal.setCheckpoint(1, journal.lastIndex(1), 1);
+        await journal.copyForward([2]);
+        await journal.freeFiles();
+      }
+      fs.crash(0);
+      assert.equal(hasSecret(fs.reopen()), false, `after ${secretCount} entries`);
+    }
+  });
+
 test("a retired file stays while a replica needs it, and further attempts add no files", async () => {
   const { fs, journal } = await usedJournal(1);
   assert.equal(await purge(journal, [1]), false);

@@ -1,9 +1,9 @@
 /*
- * Removes erased records, and the records of removed replicas, from the journal (ADR 2). A *purge* has three steps:
+ * Removes erased records, and the records of removed replicas, from the journal (ADR 2). A *purge* begins with a checkpoint of
+ * each replica that has erased records, and ends in one of two ways. `purge-schedule.ts` says when the second is due.
  *
- * 1. Each replica that has erased records writes a checkpoint, and lets the journal drop its entries up to that.
- * 2. The journal retires all its files, and continues in a new one.
- * 3. The entries that are still needed are copied forward, and the retired files are deleted.
+ * - *Overwriting* writes nothing. It waits until the journal has dropped the entries, and has reused or deleted every file that had them.
+ * - *Replacing* drops the entries at once. The journal continues in a new file, copies the needed entries there, and deletes the others.
  *
  * Nothing of this is stored. After a start, every replica that has ever erased records counts as not purged.
  */
@@ -16,14 +16,17 @@ import type { LocalReplica, Reconciler } from "../replicas/reconciler.ts";
 import type { ReplicaIndex } from "../replicas/replica-index.ts";
 import { orDiskFull } from "../waiting.ts";
 import { erasureWaitUsOf } from "./erasure-wait.ts";
+import { PurgeSchedule } from "./purge-schedule.ts";
 
-/** The state of a replica when its entries were dropped for a purge. */
+/** The state of a replica at the beginning of a purge. */
 interface Purged {
   readonly appliedIndex: number;
   readonly startOffset: number;
   /** See the members of `PartitionMachine`. */
   readonly savedKeysErasedOffset: number;
   readonly erasureCount: number;
+  /** The `coveredCountOf` that the replica's own files had reached. */
+  readonly coveredCount: number;
   /** See `AbortedEraser.savedEnd`. */
   readonly abortedEnd: number;
   /** In monotonic time. */
@@ -35,9 +38,19 @@ const NEVER: Purged = {
   startOffset: 0,
   savedKeysErasedOffset: 0,
   erasureCount: 0,
+  coveredCount: 0,
   abortedEnd: 0,
   atMs: Number.NEGATIVE_INFINITY,
 };
+
+interface Purge {
+  readonly atMs: number;
+  /** See `Journal.removalCount`. */
+  readonly removalCount: number;
+  readonly replicas: Map<LocalReplica, Purged>;
+  /** The last file that has to be overwritten. It is known when the entries have been dropped. */
+  lastFile?: number;
+}
 
 /** What a leader asks of each replica for `TopicService.EraseDeletedKeys`. */
 export interface WantedErasure {
@@ -70,30 +83,32 @@ export class JournalPurge {
   readonly #purged = new WeakMap<LocalReplica, Purged>();
   /** The replicas for which a caller waits, with its `WantedErasure.index`. */
   readonly #hurried = new Map<LocalReplica, number>();
-  /** The replicas of the purge that is in step 3. No other begins meanwhile, because each would add a file. */
-  #unfinished: ReadonlyMap<LocalReplica, Purged> | undefined;
+  readonly #schedule: PurgeSchedule;
+  /** That of the last finished purge. */
+  #removalCount = 0;
+  #overwriting: Purge | undefined;
+  /** No other purge begins meanwhile, because each would add a file. */
+  #replacing: Purge | undefined;
 
   constructor(context: NodeContext, parts: PurgeParts) {
     this.#context = context;
     this.#parts = parts;
+    this.#schedule = new PurgeSchedule(context);
   }
 
-  /** No file of this server has the records of an erasure with this `coveredCountOf`. It is 0 while that is unknown. */
+  /** No file of this server has the records of an erasure with this `coveredCountOf`. */
   erasedOffsetOf(replica: LocalReplica): number {
     const { savedKeysErasedOffset, state } = replica.machine;
-    return this.#hasErased(replica) ? 0 : coveredCountOf(state.keyErasure, savedKeysErasedOffset);
+    const rewritten = coveredCountOf(state.keyErasure, savedKeysErasedOffset);
+    if (!this.#hasErased(replica)) return rewritten;
+    // Erasures may follow each other without a pause, so the earlier ones must count as finished.
+    const { coveredCount } = this.#lastOf(replica);
+    return Math.max(0, Math.min(coveredCount, rewritten, coveredCountOf(state.keyErasure) - 1));
   }
 
-  /** Whether the replica has rewritten its own files, and waits for a purge. */
+  /** Whether the replica needs a purge, and cannot wait for the reuse of the journal's files. */
   isDue(replica: LocalReplica): boolean {
-    const { checkpointer, machine } = replica;
-    if (checkpointer.isStopped || machine.state.isRestoring) return false;
-    if (this.#hasErased(replica)) return !machine.keyEraser.isDue || this.#hasRewritten(replica);
-    const index = this.#hurried.get(replica);
-    if (index !== undefined && this.#hasRemoved(replica, index)) return !machine.eraser.isDue;
-    // Retention may remove tombstones in every round, so these share a purge as others share an erasure.
-    const waitedUs = (this.#context.clock.monotonicMs() - this.#lastOf(replica).atMs) * 1_000;
-    return waitedUs >= erasureWaitUsOf(machine) && this.#hasTrimmed(replica);
+    return this.#isPending(replica) && this.#schedule.isDue(replica, this.#hurried.has(replica));
   }
 
   /** Whether no file of this server has the records of that erasure. Otherwise the remaining work begins now. */
@@ -113,61 +128,119 @@ export class JournalPurge {
     return false;
   }
 
-  /** Purges the journal if that is due. @throws if the purge has to be continued later */
+  /** Begins or continues a purge if one is needed. @throws if files have to be replaced later */
   async run(): Promise<void> {
     try {
-      this.#unfinished ??= await this.#begin();
-      if (this.#unfinished === undefined) return;
+      if (this.#replacing === undefined) await this.#advance();
+      if (this.#replacing === undefined) return;
       await this.#deleteRetired();
     } catch (error) {
       // A server that has failed closes its journal without waiting for its tasks.
       if (this.#parts.stopping.aborted) return;
       throw error;
     }
-    for (const [replica, purged] of this.#unfinished) {
-      this.#purged.set(replica, purged);
-      this.#hurried.delete(replica);
-    }
-    this.#unfinished = undefined;
-    this.count += 1;
+    for (const replica of this.#replacing.replicas.keys()) this.#hurried.delete(replica);
+    this.#complete(this.#replacing);
+    this.#schedule.replaced();
+    this.#replacing = undefined;
   }
 
-  async #begin(): Promise<ReadonlyMap<LocalReplica, Purged> | undefined> {
+  async #advance(): Promise<void> {
+    if (this.#overwriting !== undefined && (await this.#isOverwritten(this.#overwriting)))
+      this.#complete(this.#overwriting);
+    const pending = this.#survey();
+    this.#replacing = await this.#beginReplacing(pending);
+    if (this.#replacing !== undefined) return;
+    this.#overwriting ??= await this.#beginOverwriting(pending);
+  }
+
+  /** @returns the replicas that need a purge */
+  #survey(): LocalReplica[] {
     const { errors, journal } = this.#context;
     for (const replica of this.#hurried.keys())
       if (replica.checkpointer.isStopped) this.#hurried.delete(replica);
     const replicas = [...this.#parts.replicaIndex.using("compaction"), ...this.#hurried.keys()];
-    const due = [...new Set(replicas)].filter((replica) =>
-      errors.isolate(replica.entry.id, () => this.isDue(replica)),
+    const pending = [...new Set(replicas)].filter((replica) =>
+      errors.isolate(replica.entry.id, () => this.#isPending(replica)),
     );
-    if (due.length === 0 && !journal.mayHaveRemovedReplicas) return undefined;
-    await this.#requireSpace();
-    const dropped = new Map<LocalReplica, Purged>();
-    for (const replica of due) {
-      if (this.#parts.stopping.aborted) return undefined;
-      await errors.isolateAsync(replica.entry.id, async () => {
-        const purged = await this.#dropEntries(replica);
-        if (purged !== undefined) dropped.set(replica, purged);
-      });
-    }
-    if (dropped.size === 0 && !journal.mayHaveRemovedReplicas) return undefined;
-    if (!(await journal.retireFiles())) throw postponed("its unused files could not be deleted");
-    return dropped;
+    this.#schedule.update(pending, journal.removalCount > this.#removalCount);
+    return pending;
   }
 
-  /** @returns undefined if the replica is not ready for a purge */
-  async #dropEntries({ checkpointer, machine, raft }: LocalReplica): Promise<Purged | undefined> {
-    // A reader may still use a segment that was replaced or trimmed.
-    if (machine.undeletedOffset !== undefined) return undefined;
-    const purged = {
-      appliedIndex: raft.appliedIndex,
-      startOffset: machine.state.startOffset,
-      savedKeysErasedOffset: machine.savedKeysErasedOffset,
-      erasureCount: machine.erasureCount,
-      abortedEnd: machine.eraser.savedEnd,
-      atMs: this.#context.clock.monotonicMs(),
-    };
-    return (await checkpointer.dropEntriesThrough(purged.appliedIndex)) ? purged : undefined;
+  async #beginOverwriting(pending: readonly LocalReplica[]): Promise<Purge | undefined> {
+    const purge = this.#newPurge();
+    const unhurried = pending.filter((replica) => !this.#hurried.has(replica));
+    await this.#include(purge, unhurried, ({ checkpointer }) => checkpointer.checkpoint());
+    return purge.replicas.size > 0 || purge.removalCount > this.#removalCount ? purge : undefined;
+  }
+
+  async #isOverwritten(purge: Purge): Promise<boolean> {
+    const { journal } = this.#context;
+    if (purge.lastFile === undefined) {
+      for (const [{ checkpointer }, { appliedIndex }] of purge.replicas) {
+        const { isStopped, replicaId } = checkpointer;
+        if (!isStopped && journal.firstIndex(replicaId) <= appliedIndex) return false;
+      }
+      purge.lastFile = journal.currentFile;
+    }
+    return await journal.hasOverwritten(purge.lastFile);
+  }
+
+  async #beginReplacing(pending: readonly LocalReplica[]): Promise<Purge | undefined> {
+    const { isRemovalDue } = this.#schedule;
+    const due = new Set(pending.filter((replica) => this.isDue(replica)));
+    if (due.size === 0 && !isRemovalDue) return undefined;
+    await this.#requireSpace();
+    const purge = this.#newPurge();
+    const drop = ({ checkpointer }: LocalReplica, index: number) =>
+      checkpointer.dropEntriesThrough(index);
+    await this.#include(purge, [...due], drop);
+    if (purge.replicas.size === 0 && !isRemovalDue) return undefined;
+    const others = pending.filter((replica) => !due.has(replica));
+    await this.#include(purge, others, drop);
+    if (this.#parts.stopping.aborted) return undefined;
+    if (!(await this.#context.journal.retireFiles()))
+      throw postponed("its unused files could not be deleted");
+    return purge;
+  }
+
+  #newPurge(): Purge {
+    const { clock, journal } = this.#context;
+    return { atMs: clock.monotonicMs(), removalCount: journal.removalCount, replicas: new Map() };
+  }
+
+  /** Adds the replicas that are ready. @param save writes a checkpoint with the entries up to the index */
+  async #include(
+    purge: Purge,
+    replicas: readonly LocalReplica[],
+    save: (replica: LocalReplica, index: number) => Promise<boolean>,
+  ): Promise<void> {
+    for (const replica of replicas) {
+      if (this.#parts.stopping.aborted) return;
+      await this.#context.errors.isolateAsync(replica.entry.id, async () => {
+        const { machine, raft } = replica;
+        // A reader may still use a segment that was replaced or trimmed.
+        if (machine.undeletedOffset !== undefined) return;
+        const purged = {
+          appliedIndex: raft.appliedIndex,
+          startOffset: machine.state.startOffset,
+          savedKeysErasedOffset: machine.savedKeysErasedOffset,
+          erasureCount: machine.erasureCount,
+          coveredCount: coveredCountOf(machine.state.keyErasure, machine.savedKeysErasedOffset),
+          abortedEnd: machine.eraser.savedEnd,
+          atMs: purge.atMs,
+        };
+        if (await save(replica, purged.appliedIndex)) purge.replicas.set(replica, purged);
+      });
+    }
+  }
+
+  #complete({ atMs, removalCount, replicas }: Purge): void {
+    for (const [replica, purged] of replicas) this.#purged.set(replica, purged);
+    this.#removalCount = removalCount;
+    this.#schedule.completed(replicas.keys(), atMs);
+    this.#overwriting = undefined;
+    this.count += 1;
   }
 
   async #deleteRetired(): Promise<void> {
@@ -196,6 +269,18 @@ export class JournalPurge {
     const neededBytes = 2 * settings.journalFileBytes;
     if (this.#parts.replicas.isDiskFull || journal.isOutOfSpace || freeBytes < neededBytes)
       throw postponed(`the disk must have at least ${neededBytes} bytes free`);
+  }
+
+  /** Whether the replica has rewritten its own files, and waits for a purge. */
+  #isPending(replica: LocalReplica): boolean {
+    const { checkpointer, machine } = replica;
+    if (checkpointer.isStopped || machine.state.isRestoring) return false;
+    if (this.#hasErased(replica)) return !machine.keyEraser.isDue || this.#hasRewritten(replica);
+    const index = this.#hurried.get(replica);
+    if (index !== undefined && this.#hasRemoved(replica, index)) return !machine.eraser.isDue;
+    // Retention may remove tombstones in every round, so these share a purge as others share an erasure.
+    const waitedUs = (this.#context.clock.monotonicMs() - this.#lastOf(replica).atMs) * 1_000;
+    return waitedUs >= erasureWaitUsOf(machine) && this.#hasTrimmed(replica);
   }
 
   #lastOf(replica: LocalReplica): Purged {

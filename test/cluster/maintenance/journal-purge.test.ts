@@ -2,8 +2,10 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { ERASE_AUTO } from "../../../src/base/setting-definitions.ts";
+import { MIB } from "../../../src/base/units.ts";
 import { OVERDUE_CHECK_MS } from "../../../src/cluster/maintenance/overdue.ts";
 import type { Node } from "../../../src/cluster/node.ts";
+import { Journal } from "../../../src/journal/journal.ts";
 import { CHECKPOINT_NAME } from "../../../src/storage/layout.ts";
 import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import { OUTCOME_DEAD_LETTER } from "../../../src/topics/groups/commands.ts";
@@ -136,6 +138,81 @@ test("only deletions cause a purge, and a finished one is never overdue", async 
   await append(cluster, "ann");
   await cluster.clock.advance(17 * OVERDUE_CHECK_MS);
   assert.deepEqual([purge.count, retention.overdue.describe()], [1, []]);
+});
+
+/** A busy server with the topic `t`, whose deadline is far away. @param fileBytes decides how soon its journal reuses files */
+async function startBusy(t: TestContext, fileBytes: number) {
+  const cluster = new Several();
+  t.after(() => cluster.closeAll());
+  const sizes = {
+    journalFileBytes: fileBytes,
+    checkpointBytes: fileBytes,
+    journalBytesMax: 4 * fileBytes,
+  };
+  const node = await cluster.start("a", { settings: { ...OPTIONS.settings, ...sizes } });
+  await cluster.create("t", { eraseDeletedKeys: 1, compactionMaxLagMs: 10 * LAG_MS });
+  await cluster.create("load", { maxSegmentBytes: MIB, retentionBytes: MIB });
+  const records = [toBody({ key: "k", value: "x".repeat(MIB / 8) })];
+  const work = async (rounds = 1) => {
+    for (let count = 0; count < 9; count += 1)
+      await cluster.run(node.topics.topic("load").produce({ records }));
+    await cluster.clock.advance(rounds * ROUND_MS);
+  };
+  await work(2);
+  await append(cluster, "ann", "secret");
+  return { cluster, node, work, replacing: t.mock.method(Journal.prototype, "retireFiles").mock };
+}
+
+for (const what of ["an erased key", "a deleted topic"])
+  test(`${what} leaves a busy journal without a replacement of its files`, async (t) => {
+    const { cluster, node, work, replacing } = await startBusy(t, MIB / 4);
+    if (what === "a deleted topic") await cluster.run(node.topics.delete("t"));
+    else {
+      await append(cluster, "ann");
+      await cluster.clock.advance(5 * LAG_MS - 2 * ROUND_MS);
+    }
+    for (let round = 0; node.work.purge.count === 0; round += 1) {
+      assert.ok(round < 12, "The purge has not ended");
+      await work();
+    }
+    cluster.cutPower("a");
+    assert.deepEqual([filesWith(cluster, "a"), replacing.callCount()], [[], 0]);
+  });
+
+test("a busy journal that reuses no file is replaced once by the deadline of its deletions", async (t) => {
+  const { cluster, node, work, replacing } = await startBusy(t, 16 * MIB);
+  await cluster.run(node.topics.delete("t"));
+  for (let round = 0; round < 60; round += 5) {
+    assert.equal(replacing.callCount(), 0);
+    await cluster.create("other", {});
+    await cluster.run(node.topics.delete("other"));
+    await work(5);
+  }
+  assert.deepEqual([filesWith(cluster, "a"), replacing.callCount()], [[], 1]);
+});
+
+test("a caller that waits has the files of a busy journal replaced", async (t) => {
+  const { cluster, replacing } = await startBusy(t, 4 * MIB);
+  await append(cluster, "ann");
+  await eraseAtOnce(cluster);
+  assert.deepEqual([filesWith(cluster, "a"), replacing.callCount()], [[], 1]);
+});
+
+test("the erasures of an idle server share a purge", async (t) => {
+  const lagMs = 20 * LAG_MS;
+  const cluster = await start(t, 1, { eraseDeletedKeys: 1, compactionMaxLagMs: lagMs });
+  const { purge, replicas } = cluster.node("a").work;
+  const { handle, machine } = replicas.find("t");
+  for (let round = 0; round < 5; round += 1) {
+    await append(cluster, "ann", "secret");
+    await append(cluster, "ann");
+    const step = { endOffset: machine.state.nextOffset, isAll: true, postponed: [], released: [] };
+    await cluster.run(handle.eraseKeys(step));
+    await cluster.clock.advance(2 * ROUND_MS);
+  }
+  assert.equal(purge.count, 1);
+  await cluster.clock.advance(lagMs / 8);
+  assert.deepEqual([filesWith(cluster, "a"), purge.count], [[], 2]);
 });
 
 test("an erasure at once reports an open transaction, and finishes after it", async (t) => {
