@@ -12,12 +12,15 @@ export type ErasedOffsets = {
   readonly endOffset: number;
   readonly recordsEnd: number;
   readonly markedFrom?: number | undefined;
+  readonly deferredFrom?: number | undefined;
+  readonly repeatedCount?: number | undefined;
   readonly postponed?: readonly number[] | undefined;
   /** The end of the topic's compaction; 0 if it was never compacted. */
   readonly compactedTo: number;
 };
 
-const FIELDS = ["endOffset", "recordsEnd", "markedFrom", "postponed", "compactedTo"] as const;
+const OPTIONAL_FIELDS = ["markedFrom", "deferredFrom", "repeatedCount"] as const;
+const FIELDS = ["endOffset", "recordsEnd", "postponed", "compactedTo", ...OPTIONAL_FIELDS] as const;
 
 /** Call it before the checkpoint with these offsets is written. @throws DISK_FULL, DISK_FAILED */
 export async function saveErased(
@@ -39,15 +42,16 @@ export async function readErased(
 ): Promise<ErasedOffsets | undefined | "invalid"> {
   const file = await readJson(fs, joinPath(dir, ERASED_NAME));
   if (typeof file !== "object") return file;
-  const { endOffset, recordsEnd, markedFrom, postponed, compactedTo } = file;
+  const { endOffset, recordsEnd, postponed, compactedTo } = file;
+  const present = OPTIONAL_FIELDS.filter((name) => file[name] !== undefined);
   const isValid = isOffset(endOffset) && isOffset(recordsEnd) && isOffset(compactedTo);
-  if (!isValid || !(markedFrom === undefined || isOffset(markedFrom))) return "invalid";
+  if (!isValid || !present.every((name) => isOffset(file[name]))) return "invalid";
   if (postponed !== undefined && !(Array.isArray(postponed) && postponed.every(isOffset)))
     return "invalid";
   return {
     endOffset,
     recordsEnd,
-    ...(markedFrom !== undefined && { markedFrom }),
+    ...Object.fromEntries(present.map((name) => [name, file[name]])),
     ...(postponed !== undefined && { postponed }),
     compactedTo,
   };

@@ -14,10 +14,11 @@ import type { CompactedExtent } from "../../storage/log-types.ts";
 import { LatestOffsets } from "../../topics/cleanup/latest-offsets.ts";
 import { type FoundCopy, findCopy } from "../../topics/delays/copies.ts";
 import { supersededEndOf } from "../../topics/erasure/superseded-records.ts";
-import { markOf } from "../../topics/records/erasing-mark.ts";
 import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
 import {
+  erasedRangeOf,
   erasingRangeOf,
+  isOfKind,
   isPostponed,
   type TombstoneRange,
 } from "../../topics/state/erasure-point.ts";
@@ -37,19 +38,12 @@ export async function pendingErasureOf(
 ): Promise<PendingErasure> {
   const from = done?.keysErasedOffset ?? 0;
   if (state !== undefined) {
-    const { endOffset: before, markedFrom, postponed } = state.keyErasure;
-    return {
-      from,
-      before,
-      markedFrom,
-      postponed,
-      supersededEnd: before > 0 ? supersededEndOf(state, done) : 0,
-    };
+    const range = erasedRangeOf(state.keyErasure, from);
+    return { ...range, supersededEnd: range.before > 0 ? supersededEndOf(state, done) : 0 };
   }
   const saved = await readErased(fs, "");
   if (typeof saved !== "object") return { from, before: 0, supersededEnd: 0 };
-  const { endOffset: before, markedFrom, postponed, compactedTo } = saved;
-  return { from, before, markedFrom, postponed, supersededEnd: compactedTo };
+  return { ...erasedRangeOf(saved, from), supersededEnd: saved.compactedTo };
 }
 
 interface ErasingRange extends PendingErasure {
@@ -110,11 +104,11 @@ export class ErasedKeys {
   }
 
   #note(body: Uint8Array, offset: number, erasure: PendingErasure): void {
-    const { before, markedFrom = before, supersededEnd } = erasure;
+    const { before, supersededEnd } = erasure;
     const key = this.#key;
     if (!findKey(body, 0, body.length, key)) return;
     const isCovered = offset < before && !isPostponed(erasure, offset);
-    if (key.isDeletion && isCovered && (offset < markedFrom || markOf(body)))
+    if (key.isDeletion && isCovered && isOfKind(erasure, offset, body))
       this.#tombstones.set(body, key, offset);
     if (offset < supersededEnd) this.#superseding.set(body, key, offset);
   }
@@ -125,8 +119,7 @@ export class ErasedKeys {
       const isCancellation = copy.start === body.length && copy.dueMs === undefined;
       if (isCancellation) this.#canceled.add(copy.originalOffset);
     } else if (offset < deleting.before && findKey(body, 0, body.length, key) && key.isDeletion) {
-      if (offset < (deleting.markedFrom ?? deleting.before) || markOf(body))
-        this.#deletions.set(body, key, offset);
+      if (isOfKind(deleting, offset, body)) this.#deletions.set(body, key, offset);
     }
   }
 

@@ -1,4 +1,7 @@
-/* `TopicService.EraseDeletedKeys` at the leader of one partition. It only hurries the steps of `topics/state/erasure-point.ts`. */
+/*
+ * `TopicService.EraseDeletedKeys`, and the option `erase` of `DeleteKeys`, at the leader of one partition. They only hurry the steps
+ * of `topics/state/erasure-point.ts`: the first for all tombstones, and the second for the requested ones.
+ */
 
 import type { Abortable } from "../../base/abortable.ts";
 import { Backoff, NO_JITTER } from "../../base/backoff.ts";
@@ -12,7 +15,7 @@ import { erasureOff } from "../../topics/definitions/errors.ts";
 import { erasableEndOf } from "../../topics/erasure/aborted-eraser.ts";
 import { UNKNOWN } from "../../topics/keys/key-query.ts";
 import type { KeySelector } from "../../topics/records/reads.ts";
-import { isPostponed } from "../../topics/state/erasure-point.ts";
+import { isPostponed, wholeStep } from "../../topics/state/erasure-point.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import type { ErasureCall, NamedJob } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
@@ -20,7 +23,7 @@ import { callReplicas } from "../peers/replica-calls.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { propose } from "../transactions/propose.ts";
 import { hasRemovedRecords, type WantedErasure } from "./journal-purge.ts";
-import type { KeyErasurePlanner } from "./key-erasure.ts";
+import type { KeyErasurePlanner, Scope } from "./key-erasure.ts";
 import { ReplicaReports } from "./replica-reports.ts";
 
 const PAUSE_MS_MIN = 20;
@@ -53,6 +56,7 @@ export class ImmediateErasure {
   /** The replicas that have finished. */
   readonly #finishedIds = new Set<number>();
   readonly #selector: KeySelector;
+  readonly #scope: Scope;
   /** Whether the tombstones that were read have one of the caller's keys, by their offsets. */
   readonly #isSelected = new Map<number, boolean>();
   /** The job for which the call waits. */
@@ -61,6 +65,7 @@ export class ImmediateErasure {
   /** @throws as `Reconciler.find` */
   constructor(parts: Parts, { topic, topicId, selector, caller, endMs }: ErasureCall) {
     this.#selector = selector ?? { key: EMPTY_BYTES };
+    this.#scope = selector === undefined ? "all" : "requested";
     this.#parts = parts;
     this.#replica = parts.node.replicas.find(topic, topicId);
     this.#caller = caller;
@@ -125,7 +130,7 @@ export class ImmediateErasure {
     const { keyErasure, startOffset } = machine.state;
     if (startOffset === 0 || keyErasure.endOffset > 0) return undefined;
     if (machine.copies.holdsPlans) return "servers";
-    await handle.eraseKeys({ endOffset: startOffset, isAll: false, postponed: [], released: [] });
+    await handle.eraseKeys(wholeStep(startOffset, false));
     return undefined;
   }
 
@@ -156,6 +161,7 @@ export class ImmediateErasure {
       this.#replica,
       new ReplicaReports(node, stopping),
       before,
+      this.#scope,
     );
     if ((machine.state.settings.eraseDeletedKeys ?? ERASE_OFF) === ERASE_OFF)
       throw erasureOff(entry.name);
@@ -163,14 +169,14 @@ export class ImmediateErasure {
       const timeoutMs = Math.max(0, this.#endMs - node.clock.monotonicMs()) / 2;
       await archiver.lastUploads.flush({ topicIds: [entry.id], timeoutMs });
     }
-    return cause ?? (await this.#findHeld(before));
+    return cause === undefined || cause === "job" ? await this.#findHeld(before) : cause;
   }
 
   /** Tells whether a tombstone of the caller's keys still waits. Those of other keys may. */
   async #findHeld(before: number): Promise<Cause | undefined> {
     const { planner } = this.#parts;
     const { machine } = this.#replica;
-    const waiting = await planner.findWaiting(this.#replica);
+    const waiting = await planner.findWaiting(this.#replica, this.#scope);
     if (waiting === UNKNOWN) return "index";
     for (const offset of waiting.filter((one) => one < before)) {
       // One that is not postponed also keeps all later ones waiting.

@@ -12,6 +12,7 @@ import { UNKNOWN, type WaitForIndex } from "../../topics/keys/key-query.ts";
 import type { PartitionMachine } from "../../topics/replica/partition-machine.ts";
 import {
   coveredCountOf,
+  type ErasureStep,
   erasesKeys,
   erasingRangeOf,
   isPostponed,
@@ -20,6 +21,8 @@ import {
   uncoveredRangeOf,
   unmarkedEndOf,
   waitingRangeOf,
+  wholeStep,
+  widens,
 } from "../../topics/state/erasure-point.ts";
 import type { ArchivedOffsets } from "../backup/archived-offsets.ts";
 import type { KeyErasureStatus, NamedJob } from "../cluster-view.ts";
@@ -42,7 +45,10 @@ export const POSTPONED_TOMBSTONES_MAX = 1_000;
 const NAMED_JOBS_MAX = 10;
 
 /** What keeps an erasure from being proposed. With "servers", a replica is being copied. */
-type Hold = "transaction" | "archive" | "servers" | "index";
+type Hold = "transaction" | "archive" | "servers" | "index" | "job";
+
+/** The tombstones that an erasure is for. The postponed ones belong to both. */
+export type Scope = "all" | "requested";
 
 /** What the leader keeps from one erasure to the next, in its term. */
 interface Planning {
@@ -51,6 +57,8 @@ interface Planning {
   holders: ReadonlyMap<number, HoldingJob>;
   /** That search may take longer than a round. */
   proposing: Promise<Hold | undefined> | undefined;
+  /** The `coveredCountOf` up to which the other replicas have rewritten their files and purged their journals, by their IDs. */
+  readonly reached: Map<number, number>;
   /** The log says that a job makes an erasure late. */
   isReported?: boolean;
 }
@@ -62,8 +70,6 @@ interface Known {
   mode: number | undefined;
   /** No tombstone that waits is older. A topic is therefore searched only when one could be due. */
   oldestUs: number | undefined;
-  /** The replicas that have rewritten their files and purged their journals for this erasure. */
-  readonly finishedIds: Set<number>;
   readonly jobs: ErasedJobs;
   readonly planning: Planning;
 }
@@ -89,12 +95,13 @@ export class KeyErasurePlanner {
     await this.deleteRemnants(replica).catch(this.#node.errors.tolerate(replica.entry.id));
     const isOnTime = !isOn || (await this.#proposeIfDue(replica, reports));
     await this.#reportLate(replica);
-    const { point, finishedIds } = this.#knownOf(replica);
+    const { point, planning } = this.#knownOf(replica);
     // The cancellations make the replicas purge their journals again.
     if (!(await this.cancelJobs(replica, point))) return isOnTime;
     for (const replicaId of this.#unfinishedOthers(replica)) {
       const report = await reports.compactedOf(replica.entry.id, replicaId);
-      if ((report?.keysErasedOffset ?? 0) >= coveredCountOf(point)) finishedIds.add(replicaId);
+      const isOutdated = widens(point, replica.machine.state.keyErasure);
+      if (!isOutdated) planning.reached.set(replicaId, report?.keysErasedOffset ?? 0);
     }
     return isOnTime;
   }
@@ -107,7 +114,8 @@ export class KeyErasurePlanner {
   /** These replicas have no records of the erasure up to `point` any more. */
   noteFinished(replica: LocalReplica, point: KeyErasure, replicaIds: Iterable<number>): void {
     const known = this.#knownOf(replica);
-    if (known.point === point) for (const id of replicaIds) known.finishedIds.add(id);
+    if (known.point !== point) return;
+    for (const id of replicaIds) known.planning.reached.set(id, coveredCountOf(point));
   }
 
   /** Proposes an erasure now if a tombstone below `offset` waits, and no job holds it. @returns why such a tombstone still waits */
@@ -115,20 +123,24 @@ export class KeyErasurePlanner {
     replica: LocalReplica,
     reports: ReplicaReports,
     offset: number,
+    scope: Scope,
   ): Promise<Hold | undefined> {
+    const { state } = replica.machine;
     for (;;) {
-      const found = await this.#findWaiting(replica.machine, 1);
+      const found = await this.findWaiting(replica, scope);
       if (found === UNKNOWN) return "index";
-      const first = found.find((one) => this.holderOf(replica, one) === undefined) ?? offset;
-      if (first >= offset) return undefined;
-      const hold = await this.#propose(replica, reports, first);
+      const waiting = found.filter((one) => one < offset);
+      const first = waiting.find((one) => this.holderOf(replica, one) === undefined);
+      if (first === undefined)
+        return waiting.every((one) => isPostponed(state.keyErasure, one)) ? undefined : "job";
+      const hold = await this.#propose(replica, reports, first, scope);
       if (hold !== undefined) return hold;
     }
   }
 
   /** The postponed tombstones, and the first of those that no erasure has reached. */
-  findWaiting(replica: LocalReplica): Promise<number[] | typeof UNKNOWN> {
-    return this.#findWaiting(replica.machine, 1);
+  findWaiting(replica: LocalReplica, scope: Scope): Promise<number[] | typeof UNKNOWN> {
+    return this.#findWaiting(replica.machine, 1, scope);
   }
 
   /** The unfinished job for which the tombstone is known to wait. */
@@ -154,7 +166,7 @@ export class KeyErasurePlanner {
     // Erasing early does no harm, so a time that a wrong clock has put into the future counts as well.
     const isDue = (timeUs: number) => Math.abs(nowUs - timeUs) >= erasureWaitUsOf(machine);
     const isFree = (offset: number) => this.holderOf(replica, offset) === undefined;
-    const { postponed, promised } = known.point;
+    const { postponed, promised, deferredFrom } = known.point;
     const isUnknown = postponed?.some(isFree) || promised !== undefined;
     if (!isUnknown && known.oldestUs !== undefined && !isDue(known.oldestUs)) return true;
     const found = await this.#findWaiting(machine, 1);
@@ -164,8 +176,13 @@ export class KeyErasurePlanner {
     if (promised !== undefined && (next ?? promised.endOffset) >= promised.endOffset)
       await handle.endPromise(promised);
     const first = found.find(isFree);
-    if (first === undefined || !isDue(await appendTimeOf(machine, first))) return true;
-    const proposing = this.#propose(replica, reports, first).then((hold) => hold === undefined);
+    const isFirstDue = first !== undefined && isDue(await appendTimeOf(machine, first));
+    // If the deferred tombstones are gone, a step without them ends the deferral.
+    const from = isFirstDue ? first : next === undefined ? deferredFrom : undefined;
+    if (from === undefined) return true;
+    const proposing = this.#propose(replica, reports, from, isFirstDue ? "all" : "requested").then(
+      (hold) => hold === undefined || hold === "job",
+    );
     proposing.catch(errors.tolerate(replica.entry.id));
     return (await waitFor(clock, SEARCH_WAIT_MS, proposing)) ?? false;
   }
@@ -191,9 +208,10 @@ export class KeyErasurePlanner {
     replica: LocalReplica,
     reports: ReplicaReports,
     first: number,
+    scope: Scope,
   ): Promise<Hold | undefined> {
     const { planning } = this.#knownOf(replica);
-    planning.proposing ??= this.#searchAndPropose(replica, reports, first).finally(() => {
+    planning.proposing ??= this.#searchAndPropose(replica, reports, first, scope).finally(() => {
       planning.proposing = undefined;
     });
     return planning.proposing;
@@ -204,6 +222,7 @@ export class KeyErasurePlanner {
     replica: LocalReplica,
     reports: ReplicaReports,
     first: number,
+    scope: Scope,
   ): Promise<Hold | undefined> {
     const { machine, handle } = replica;
     const { state } = machine;
@@ -220,12 +239,14 @@ export class KeyErasurePlanner {
       isAll ? markedFrom : isAuto ? Infinity : before,
     );
     if (end <= first) return stableOffset <= first ? "transaction" : "archive";
+    const step = wholeStep(end, isAll);
+    const whole = scope === "all" ? step : await this.#deferring(machine, step);
+    if (whole === UNKNOWN) return "index";
     const postponedMax = this.#node.hasLevel(LEVELS.heldErasure) ? POSTPONED_TOMBSTONES_MAX : 0;
     const held = new HeldTombstones(handle.groups.led, postponedMax);
-    const whole = { endOffset: end, isAll, postponed: [], released: [] };
     await held.search(last, keyErasureAfter(last, whole, 0));
     this.#knownOf(replica).planning.holders = held.jobs;
-    if (held.limit <= first) return undefined;
+    if (held.limit <= first) return "job";
     const endOffset = Math.min(end, held.limit);
     if (!isOutOfSpace && !(await this.#archived.confirm(replica, state.startOffset, endOffset)))
       return "archive";
@@ -233,12 +254,32 @@ export class KeyErasurePlanner {
     if (!held.isCurrent || state.keyErasure !== last || state.settings !== settings) return "index";
     const isFree = (offset: number) => offset < held.limit && !held.jobs.has(offset);
     await handle.eraseKeys({
+      ...whole,
       endOffset,
-      isAll,
       postponed: [...held.jobs.keys()].filter((one) => one < endOffset && !isPostponed(last, one)),
       released: last.postponed?.filter(isFree) ?? [],
     });
     return undefined;
+  }
+
+  /** Makes the step defer the tombstones that are not requested. */
+  async #deferring({ state, tombstones }: PartitionMachine, step: ErasureStep) {
+    const { deferredFrom, endOffset, postponed } = state.keyErasure;
+    const uncovered = uncoveredRangeOf(state);
+    if (uncovered === undefined) return step;
+    const range = { ...uncovered, postponed };
+    const found = await tombstones.listUnrequested(range, Infinity, 1, this.#indexWait());
+    if (found === UNKNOWN) return UNKNOWN;
+    const [first] = found;
+    if (first === undefined) return step;
+    // The replicas repeat their work when a deferral moves, so it stays even if its first tombstone is gone.
+    const isKept = deferredFrom !== undefined && first < endOffset;
+    return isKept ? { ...step, isAll: false, deferredFrom } : { ...step, deferredFrom: first };
+  }
+
+  /** Whether all replicas are known to have finished what the present erasure covers below `offset`. */
+  haveErasedBelow(replica: LocalReplica, offset: number): boolean {
+    return this.#rewritingNodeIds(replica, offset).length === 0;
   }
 
   /** Whether no replica needs the tombstones below `offset` for an erasure. */
@@ -248,7 +289,7 @@ export class KeyErasurePlanner {
       const found = await this.#findWaiting(machine, 1);
       if (found === UNKNOWN || (found[0] ?? offset) < offset) return false;
     }
-    return this.#rewritingNodeIds(replica).length === 0;
+    return this.haveErasedBelow(replica, offset);
   }
 
   /** @returns undefined unless this server leads the topic, and that erases keys or has not finished doing so */
@@ -261,11 +302,15 @@ export class KeyErasurePlanner {
     if (!isOn && state.keyErasure.endOffset === 0) return undefined;
     const found = isOn ? await this.#findWaiting(machine, COUNTED_TOMBSTONES_MAX) : [];
     const waiting = found === UNKNOWN ? [] : found;
-    const [first] = waiting;
+    const requested = isOn ? await this.#findWaiting(machine, 1, "requested") : [];
+    const isNew = (offset: number) => !isPostponed(state.keyErasure, offset);
+    const urgent = requested === UNKNOWN ? undefined : requested.find(isNew);
+    const first = urgent ?? waiting[0];
     const timeUs = first === undefined ? undefined : await appendTimeOf(machine, first);
     const rewritingNodeIds = this.#rewritingNodeIds(replica);
     if (!isOn && rewritingNodeIds.length === 0) return undefined;
-    const dueTimeUs = timeUs === undefined ? undefined : timeUs + erasureWaitUsOf(machine);
+    const waitUs = urgent === undefined ? erasureWaitUsOf(machine) : 0;
+    const dueTimeUs = timeUs === undefined ? undefined : timeUs + waitUs;
     const holders = waiting.flatMap((offset) => this.holderOf(replica, offset) ?? []);
     const jobs: NamedJob[] = [];
     for (const job of holders.slice(0, NAMED_JOBS_MAX)) jobs.push(await this.nameOf(replica, job));
@@ -288,33 +333,42 @@ export class KeyErasurePlanner {
   }
 
   /** The postponed tombstones and up to `max` others, ascending. */
-  async #findWaiting({ state, tombstones }: PartitionMachine, max: number) {
+  async #findWaiting({ state, tombstones }: PartitionMachine, max: number, scope: Scope = "all") {
+    const { endOffset, postponed = [] } = state.keyErasure;
+    const uncovered = uncoveredRangeOf(state);
+    if (uncovered === undefined) return [...postponed];
+    const [range, wait] = [{ ...uncovered, postponed }, this.#indexWait()];
+    const found = await (scope === "all"
+      ? tombstones.listUnrequested(range, endOffset, max, wait)
+      : tombstones.list({ ...range, from: endOffset, deferredFrom: 0 }, max, wait));
+    return found === UNKNOWN ? found : [...postponed, ...found].sort((left, right) => left - right);
+  }
+
+  #indexWait(): WaitForIndex {
     const { clock } = this.#node;
     const dueMs = clock.monotonicMs() + INDEX_WAIT_MS;
-    const wait: WaitForIndex = async (indexing) => {
+    return async (indexing) => {
       const leftMs = dueMs - clock.monotonicMs();
       if (leftMs <= 0) return false;
       const isIndexed = indexing.then(() => true);
       return (await waitFor(clock, leftMs, isIndexed)) === true;
     };
-    const { postponed = [] } = state.keyErasure;
-    const range = uncoveredRangeOf(state);
-    const found = range ? await tombstones.list({ ...range, postponed }, max, wait) : [];
-    return found === UNKNOWN ? found : [...postponed, ...found].sort((left, right) => left - right);
   }
 
-  #rewritingNodeIds(replica: LocalReplica): string[] {
+  #rewritingNodeIds(replica: LocalReplica, before = Infinity): string[] {
     const { purge, raft, server } = this.#node;
-    const { entry, machine } = replica;
-    const isOwnLeft = purge.erasedOffsetOf(replica) < coveredCountOf(machine.state.keyErasure);
-    const others = this.#unfinishedOthers(replica).map((id) => raft.nodeOf(entry.id, id) ?? "");
+    const wanted = wantedCountOf(replica, before);
+    const isOwnLeft = purge.erasedOffsetOf(replica) < wanted;
+    const otherIds = this.#unfinishedOthers(replica, wanted);
+    const others = otherIds.map((id) => raft.nodeOf(replica.entry.id, id) ?? "");
     return [...(isOwnLeft ? [server.nodeId] : []), ...others].sort();
   }
 
-  #unfinishedOthers(replica: LocalReplica): number[] {
-    const { point, finishedIds } = this.#knownOf(replica);
-    const isLeft = (id: number) => id !== replica.checkpointer.replicaId && !finishedIds.has(id);
-    return point.endOffset === 0 ? [] : [...membersOf(replica.raft.conf)].filter(isLeft);
+  #unfinishedOthers(replica: LocalReplica, wanted = wantedCountOf(replica)): number[] {
+    const { reached } = this.#knownOf(replica).planning;
+    const isLeft = (id: number) =>
+      id !== replica.checkpointer.replicaId && (reached.get(id) ?? 0) < wanted;
+    return [...membersOf(replica.raft.conf)].filter(isLeft);
   }
 
   #knownOf(replica: LocalReplica): Known {
@@ -327,14 +381,25 @@ export class KeyErasurePlanner {
       const planning =
         known?.term === term
           ? known.planning
-          : { remnants: new StreamRemnants(replica), holders: new Map(), proposing: undefined };
-      known = { term, point, mode, oldestUs: undefined, finishedIds: new Set(), jobs, planning };
+          : {
+              remnants: new StreamRemnants(replica),
+              holders: new Map(),
+              proposing: undefined,
+              reached: new Map(),
+            };
+      if (known !== undefined && widens(known.point, point)) planning.reached.clear();
+      known = { term, point, mode, oldestUs: undefined, jobs, planning };
       this.#known.set(replica, known);
     }
     // With another mode, older tombstones may count.
     if (known.mode !== mode) Object.assign(known, { mode, oldestUs: undefined });
     return known;
   }
+}
+
+/** The progress with which a replica has finished the present erasure below that offset. */
+function wantedCountOf({ machine: { state } }: LocalReplica, before = Infinity): number {
+  return coveredCountOf(state.keyErasure, Math.min(before, state.keyErasure.endOffset));
 }
 
 /** A corrupt record may be a tombstone of any age. */

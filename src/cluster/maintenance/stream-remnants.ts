@@ -10,6 +10,7 @@ import {
   findLatest,
   PAGE_RECORDS,
 } from "../../topics/keys/stream-search.ts";
+import { CAUSE_DELETE_KEYS, type DeletionCause } from "../../topics/records/deletion-cause.ts";
 import { PRODUCERS_PREFIX, STREAM_NAME_BYTES_MAX } from "../../topics/records/stream-keys.ts";
 import { namesStates } from "../../topics/records/stream-records.ts";
 import { erasesKeys, erasingRangeOf, waitingRangeOf } from "../../topics/state/erasure-point.ts";
@@ -51,7 +52,6 @@ export class StreamRemnants {
     // The other topics of a round would wait for it.
     if (machine.keys.isBehind) return false;
     if ((await this.#streamsEnd.find()) <= state.startOffset) done.offset = before;
-    let hasProducers: boolean | undefined;
     for (let at = done.offset; at < before; done.offset = at) {
       const offsets = await tombstones.list(
         { from: at, before, markedFrom },
@@ -59,18 +59,32 @@ export class StreamRemnants {
         ALWAYS_WAIT,
       );
       if (offsets === UNKNOWN) return false;
-      at = offsets.length < PAGE_RECORDS ? before : elementAt(offsets, PAGE_RECORDS - 1) + 1;
-      const deletions = await this.#read(offsets);
-      if (deletions.length === 0) continue;
-      const { nextOffset } = state;
-      const states = await findDeletedStates(machine, deletions, nextOffset);
-      if (!(await deleteKeys(this.#replica, states, nextOffset))) return false;
-      hasProducers ??= !(await findLatest(machine, PRODUCERS, { from: 0, before }).next()).done;
-      for (const deletion of hasProducers ? deletions : []) {
-        const { stableOffset } = state;
-        for await (const keys of findDeletedProducers(machine, deletion))
-          if (!(await deleteKeys(this.#replica, keys, stableOffset))) return false;
-      }
+      const next =
+        offsets.length < PAGE_RECORDS ? before : elementAt(offsets, PAGE_RECORDS - 1) + 1;
+      const page = { from: at, before: next, deferredFrom: 0 };
+      const requested = await tombstones.list(page, PAGE_RECORDS, ALWAYS_WAIT);
+      if (requested === UNKNOWN) return false;
+      const others = [...new Set(offsets).difference(new Set(requested))];
+      if (!(await this.#deleteFor(requested, before, CAUSE_DELETE_KEYS))) return false;
+      if (!(await this.#deleteFor(others, before, undefined))) return false;
+      at = next;
+    }
+    return true;
+  }
+
+  /** Deletes the bookkeeping for the tombstones at these offsets, which are below `before`. */
+  async #deleteFor(offsets: readonly number[], before: number, cause: DeletionCause | undefined) {
+    const { machine } = this.#replica;
+    const deletions = await this.#read(offsets);
+    if (deletions.length === 0) return true;
+    const { nextOffset } = machine.state;
+    const states = await findDeletedStates(machine, deletions, nextOffset);
+    if (!(await deleteKeys(this.#replica, states, nextOffset, cause))) return false;
+    if ((await findLatest(machine, PRODUCERS, { from: 0, before }).next()).done) return true;
+    for (const deletion of deletions) {
+      const { stableOffset } = machine.state;
+      for await (const keys of findDeletedProducers(machine, deletion))
+        if (!(await deleteKeys(this.#replica, keys, stableOffset, cause))) return false;
     }
     return true;
   }

@@ -6,11 +6,11 @@
  * | 1 | `topic-deletion.ts`, `paced-deletion.ts` | If the keys may be in several partitions, or the caller has limits, the server that was called sends parts to the leaders. |
  * | 2 | `partition-deletion.ts`, `deletable-keys.ts` | The leader lists the keys page by page, and appends their tombstones. |
  * | 3 | `topics/jobs/key-jobs.ts` | It cancels the unfinished jobs that precede a tombstone of their key. |
- * | 4 | `cluster/maintenance/immediate-erasure.ts` | On request, it erases the records. |
+ * | 4 | `cluster/maintenance/requested-erasures.ts`, `immediate-erasure.ts` | The erasure begins by itself. On request, the call waits for its end. |
  * | 5 | `deletion-tally.ts`, `deletion-progress.ts` | A failure reports the counts, and a token with which the next call continues. |
  */
 
-import { useOfKeys, useOfPrefix, WHOLE_TOPIC } from "../access/topic-use.ts";
+import { useOfKeys, useOfPrefix } from "../access/topic-use.ts";
 import { TO_LEADER, withUse } from "../operation.ts";
 import { partitionOfKeys } from "../routing/partition-choice.ts";
 import type { SteppedOperation } from "../stepped-operation.ts";
@@ -22,11 +22,9 @@ import { TopicDeletion } from "./topic-deletion.ts";
 
 export const DELETE_KEYS: WholeOperation<DeleteKeysRequest, DeletedCounts> &
   SteppedOperation<DeleteKeysRequest, DeletedCounts> = {
-  ...withUse(TO_LEADER, ({ erase, selector: { key, isPrefix } }: DeleteKeysRequest) => {
-    // An erasure also hurries that of all other deleted keys.
-    if (erase) return WHOLE_TOPIC;
-    return isPrefix ? useOfPrefix(key) : useOfKeys([key]);
-  }),
+  ...withUse(TO_LEADER, ({ selector: { key, isPrefix } }: DeleteKeysRequest) =>
+    isPrefix ? useOfPrefix(key) : useOfKeys([key]),
+  ),
   partitionOf: ({ selector: { key, isPrefix } }, topic) =>
     isPrefix ? undefined : partitionOfKeys([key], topic),
   serve: async (node, request, context) =>

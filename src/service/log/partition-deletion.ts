@@ -1,6 +1,6 @@
 /* `DeleteKeys` at the leader of one partition. */
 import { hasReason, ProglogError } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
+import { LEVELS, needLevel } from "../../base/features.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
 import { ERASE_OFF } from "../../base/setting-definitions.ts";
@@ -61,6 +61,8 @@ export class PartitionDeletion {
     await topic.confirm({ caller: context });
     const keepsHistory = topic.info.effectiveSettings.eraseDeletedKeys === ERASE_OFF;
     if (erase && keepsHistory) throw erasureOff(topicOfName(named));
+    const { featureLevel } = this.#node.view.access;
+    if (erase) needLevel(featureLevel, LEVELS.deletionCause, "erase only the keys of one deletion");
     this.#tally.keepsHistory = keepsHistory;
     for (let isFirst = true; this.#place.stage < ERASURE; isFirst = false) {
       if (context.reason !== undefined) throw context.reason;

@@ -9,6 +9,7 @@ import type { RecordKey } from "../records/key-hash.ts";
 import type { ReadLimits, RecordRun } from "../records/reads.ts";
 import { emptyRun, HIDDEN, packed, select } from "../records/runs.ts";
 import {
+  erasedRangeOf,
   findErasable,
   type KeyErasure,
   NOT_ERASABLE,
@@ -107,7 +108,7 @@ export class ErasedFilter implements ErasedRecords {
   async #apply(run: RecordRun, from: number): Promise<RecordRun> {
     const { bytes, starts, ends, offsets, count } = run;
     const point = this.#state.keyErasure;
-    const { endOffset: before, recordsEnd, markedFrom, postponed } = point;
+    const { endOffset: before, recordsEnd } = point;
     const key: RecordKey = { start: 0, end: 0, isDeletion: false };
     const keys = { bytes, starts: [] as number[], ends: [] as number[], count: 0 };
     const [afters, places] = [[] as number[], [] as number[]];
@@ -132,7 +133,7 @@ export class ErasedFilter implements ErasedRecords {
         lowest = Math.min(lowest, after);
       }
     }
-    const range = { from: Math.max(unknownFrom, lowest + 1), before, markedFrom, postponed };
+    const range = erasedRangeOf(point, Math.max(unknownFrom, lowest + 1));
     const follows = await this.#sources.tombstones.follow(keys, afters, range);
     for (let at = 0; at < follows.length; at += 1) if (follows[at]) isErased[places[at]!] = 1;
     if (!isErased.includes(1)) return run;

@@ -21,7 +21,7 @@ import { ALWAYS_WAIT, UNKNOWN } from "../keys/key-query.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
 import type { ReadLimits, RecordRun } from "../records/reads.ts";
 import { emptyRun } from "../records/runs.ts";
-import { type KeyErasure, type TombstoneRange, widens } from "../state/erasure-point.ts";
+import { addedFrom, type KeyErasure, type TombstoneRange } from "../state/erasure-point.ts";
 
 /** The offsets that are listed, or the records that are read, at once. */
 const STEP_MAX = 1_000;
@@ -97,19 +97,19 @@ export class HeldTombstones {
   async search(last: KeyErasure, wanted: KeyErasure): Promise<void> {
     if (this.#holders.length === 0) return;
     const { tombstones } = this.#groups.replica;
-    const { endOffset: before, markedFrom } = wanted;
+    const { endOffset: before, markedFrom, deferredFrom } = wanted;
     const { postponed = [] } = last;
-    const newFrom = widens(last, wanted) ? (last.markedFrom ?? 0) : last.endOffset;
+    const newFrom = addedFrom(last, wanted);
     await this.#searchByKey(postponed);
     for (let from = Math.max(newFrom, this.#oldestOpen); from < Math.min(before, this.limit);) {
-      const range = { from, before, markedFrom, postponed };
+      const range = { from, before, markedFrom, deferredFrom, postponed };
       const offsets = await tombstones.list(range, STEP_MAX, ALWAYS_WAIT);
       if (offsets === UNKNOWN || offsets.length === 0) break;
       await this.#searchByKey(offsets);
       from = elementAt(offsets, offsets.length - 1) + 1;
     }
     const from = Math.min(newFrom, postponed[0] ?? newFrom);
-    await this.#searchUnindexed({ from, before, markedFrom });
+    await this.#searchUnindexed({ from, before, markedFrom, deferredFrom });
   }
 
   /** Looks the keys of these tombstones up in the index. */

@@ -9,6 +9,7 @@
  *     [3]              all tombstones
  *     [4][key], [5]    as 2 and 3, for the tombstones that are marked as erasing
  *     [6][key]         the states of HTTP streams that expire, and the tombstones of states, which are marked
+ *     [7][key], [8]    as 4 and 5, for those of them that `DeleteKeys` has appended
  */
 
 import { ByteReader, ByteWriter, EMPTY_BYTES, type RecordSpans, viewOf } from "../../base/bytes.ts";
@@ -20,6 +21,7 @@ import { RunWriter } from "../../storage/sorted-runs/run-writer.ts";
 import type { SortedBuffer } from "../../storage/sorted-runs/sorted-buffer.ts";
 import type { SortedRun } from "../../storage/sorted-runs/sorted-run.ts";
 import { type FoundCopy, findAnyCopy } from "../delays/copies.ts";
+import { CAUSE_DELETE_KEYS, causeOf } from "../records/deletion-cause.ts";
 import { markOf } from "../records/erasing-mark.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
 import { valueOfRecord } from "../records/record.ts";
@@ -37,6 +39,7 @@ export interface TombstoneListing {
 
 const TOMBSTONES = 3;
 const MARKED_TOMBSTONES = 5;
+const REQUESTED_TOMBSTONES = 8;
 
 export const EVERY_TOMBSTONE: TombstoneListing = {
   ofKey: 2,
@@ -45,6 +48,10 @@ export const EVERY_TOMBSTONE: TombstoneListing = {
 export const MARKED_TOMBSTONE: TombstoneListing = {
   ofKey: 4,
   all: rangeOf(MARKED_TOMBSTONES, EMPTY_BYTES),
+};
+export const REQUESTED_TOMBSTONE: TombstoneListing = {
+  ofKey: 7,
+  all: rangeOf(REQUESTED_TOMBSTONES, EMPTY_BYTES),
 };
 
 const STREAM_TIMERS = 6;
@@ -110,6 +117,9 @@ export function addRecord(
     if (markOf(bytes, start, end) !== true) return;
     buffer.add(MARKED_TOMBSTONE.ofKey, key, keyStart, keyEnd, offset);
     buffer.add(MARKED_TOMBSTONES, key, 0, 0, offset);
+    if (causeOf(bytes, start, end) !== CAUSE_DELETE_KEYS) return;
+    buffer.add(REQUESTED_TOMBSTONE.ofKey, key, keyStart, keyEnd, offset);
+    buffer.add(REQUESTED_TOMBSTONES, key, 0, 0, offset);
   } else if (findAnyCopy(bytes, start, end, copy)) {
     offsetView.setFloat64(0, copy.originalOffset);
     buffer.add(COPIES, offsetBytes, 0, offsetBytes.length, offset);

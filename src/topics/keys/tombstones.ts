@@ -4,13 +4,18 @@ import { KIB } from "../../base/units.ts";
 import { ifSound } from "../../storage/errors.ts";
 import { NONE } from "../../storage/sorted-runs/selection.ts";
 import type { PartitionReader } from "../reading/reader.ts";
-import { markOf } from "../records/erasing-mark.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
-import { isPostponed, type TombstoneRange } from "../state/erasure-point.ts";
+import {
+  isOfKind,
+  isPostponed,
+  type TombstoneKinds,
+  type TombstoneRange,
+} from "../state/erasure-point.ts";
 import type { PartitionState } from "../state/partition-state.ts";
 import {
   EVERY_TOMBSTONE,
   MARKED_TOMBSTONE,
+  REQUESTED_TOMBSTONE,
   type TombstoneListing,
   tombstonesOfKey,
   tombstonesOfKeys,
@@ -20,6 +25,9 @@ import { ALWAYS_WAIT, type OffsetRange, UNKNOWN, type WaitForIndex } from "./key
 
 /** The offsets that one search returns while they must be verified. */
 const CANDIDATES_MAX = 16;
+
+/** The offsets that are compared between two listings at once. */
+const PAGE_MAX = 1_000;
 
 /** Tombstones that are at most so far apart are read together, up to this size. */
 const GAP_MAX = 16;
@@ -35,10 +43,12 @@ interface ListedRange extends TombstoneRange {
 
 /** Ascending, and without empty ranges. */
 function byListing(range: TombstoneRange): ListedRange[] {
-  const { from, before, markedFrom = before, postponed } = range;
+  const { from, before, deferredFrom = before, markedFrom = before } = range;
+  const markedEnd = Math.min(before, deferredFrom);
   const ranges = [
-    { from, before: Math.min(before, markedFrom), postponed, listing: EVERY_TOMBSTONE },
-    { from: Math.max(from, markedFrom), before, markedFrom, postponed, listing: MARKED_TOMBSTONE },
+    { ...range, before: Math.min(markedEnd, markedFrom), listing: EVERY_TOMBSTONE },
+    { ...range, from: Math.max(from, markedFrom), before: markedEnd, listing: MARKED_TOMBSTONE },
+    { ...range, from: Math.max(from, deferredFrom), listing: REQUESTED_TOMBSTONE },
   ];
   return ranges.filter((one) => one.from < one.before);
 }
@@ -123,7 +133,7 @@ export class Tombstones {
   }
 
   async #verifiedLastOf(key: Uint8Array, range: ListedRange, wait = ALWAYS_WAIT) {
-    const { from, before, markedFrom, listing } = range;
+    const { from, before, listing } = range;
     for (let at = before; at > Math.max(from, this.#state.startOffset);) {
       const query = { from, before: at, newestFirst: true, max: CANDIDATES_MAX };
       const { offsets, resumeOffset, indexing } = await this.#index.find(
@@ -132,7 +142,7 @@ export class Tombstones {
       );
       for (const offset of offsets) {
         if (!this.#isCommitted(offset) || isPostponed(range, offset)) continue;
-        const [deleted] = (await ifSound(this.firstKeysAt([offset], markedFrom))) ?? [];
+        const [deleted] = (await ifSound(this.firstKeysAt([offset], range))) ?? [];
         if (deleted && bytesEqual(deleted, key)) return offset;
       }
       if (indexing !== undefined && !(await wait(indexing))) return UNKNOWN;
@@ -167,16 +177,38 @@ export class Tombstones {
     return found.slice(0, max);
   }
 
+  /** As {@link list}, but without the requested tombstones below `requestedEnd`. */
+  async listUnrequested(
+    range: TombstoneRange,
+    requestedEnd: number,
+    max: number,
+    wait: WaitForIndex,
+  ): Promise<number[] | typeof UNKNOWN> {
+    const found: number[] = [];
+    for (let { from } = range; found.length < max;) {
+      const pageMax = from < requestedEnd ? PAGE_MAX : max;
+      const page = await this.list({ ...range, from }, pageMax, wait);
+      if (page === UNKNOWN) return UNKNOWN;
+      if (page.length === 0) break;
+      const end = elementAt(page, page.length - 1) + 1;
+      const ofRequested = { ...range, from, before: Math.min(end, requestedEnd), deferredFrom: 0 };
+      const requested = await this.list(ofRequested, PAGE_MAX, wait);
+      if (requested === UNKNOWN) return UNKNOWN;
+      found.push(...new Set(page).difference(new Set(requested)));
+      from = end;
+    }
+    return found.slice(0, max);
+  }
+
   /**
    * Reads the first of these tombstones, and those that closely follow it.
    * @param offsets ascending, and not empty
-   * @param markedFrom see {@link TombstoneRange}
    * @returns the keys of at least the first one, in order. A key is undefined if its record is no such tombstone, or is gone
    * @throws STORE_CORRUPT for the first one
    */
   async firstKeysAt(
     offsets: readonly number[],
-    markedFrom = Number.POSITIVE_INFINITY,
+    kinds: TombstoneKinds = {},
   ): Promise<(Uint8Array | undefined)[]> {
     const first = elementAt(offsets, 0);
     let last = first;
@@ -197,7 +229,7 @@ export class Tombstones {
         elementAt(run.offsets, at),
       ];
       if (!findKey(bytes, start, end, key) || !key.isDeletion) continue;
-      if (offset < markedFrom || markOf(bytes, start, end))
+      if (isOfKind(kinds, offset, bytes, start, end))
         keys.set(offset, bytes.subarray(key.start, key.end));
     }
     const end = Math.max(first + 1, Math.min(run.resumeOffset, last + 1));

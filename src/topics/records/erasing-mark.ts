@@ -9,6 +9,7 @@ import { RECORD_ERASES_NUMBER } from "../../gen/fields.ts";
 import { KeptBatch } from "../../storage/batches/kept-batch.ts";
 import { decodedBytesOf, KEPT_BYTES_MAX } from "../../storage/batches/stored-batch.ts";
 import { field, readField, varintValue } from "../../storage/record-fields.ts";
+import { CAUSE_DELETE_KEYS, causeOf } from "./deletion-cause.ts";
 import { findKey, type RecordKey } from "./key-hash.ts";
 
 /** Shared by all calls, which are synchronous. */
@@ -37,6 +38,11 @@ function isKeyedTombstone(bytes: Uint8Array, start: number, end: number): boolea
 /** Whether the record in [start, end) is a tombstone that is marked as erasing. */
 export function isMarkedTombstone(bytes: Uint8Array, start = 0, end = bytes.length): boolean {
   return isKeyedTombstone(bytes, start, end) && markOf(bytes, start, end) === true;
+}
+
+/** Whether the tombstone in [start, end) erases its key at once, because `DeleteKeys` has appended it. */
+export function isRequestedTombstone(bytes: Uint8Array, start = 0, end = bytes.length): boolean {
+  return causeOf(bytes, start, end) === CAUSE_DELETE_KEYS && markOf(bytes, start, end) === true;
 }
 
 export function hasMarkedTombstone({ bytes, starts, ends, count }: RecordSpans): boolean {

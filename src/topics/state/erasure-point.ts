@@ -1,10 +1,11 @@
 /*
  * The erasure of deleted keys (ADR 105). The setting `erase-deleted-keys` and `../records/erasing-mark.ts` say which tombstones erase.
+ * A tombstone is *requested* if `DeleteKeys` has appended it. Its erasure begins at once, and *defers* the others (ADR 107).
  *
  * | step | file | what happens |
  * | --- | --- | --- |
  * | 1 | `../keys/keyed-records.ts` | From the moment that a tombstone is committed, reads by key or prefix omit the earlier records of its key. |
- * | 2 | `cluster/maintenance/key-erasure.ts` | When the oldest tombstone is due, the leader proposes `erase-keys` for all of them, except those of keys with unfinished jobs (`jobs/postponed-erasure.ts`). |
+ * | 2 | `cluster/maintenance/key-erasure.ts` | When the oldest tombstone is due, the leader proposes `erase-keys` for all of them, except those of keys with unfinished jobs (`jobs/postponed-erasure.ts`). `requested-erasures.ts` does not wait for that. |
  * | 3 | this file | When the entry is applied, its offset becomes a part of the topic's state on every replica. |
  * | 4 | `erasure/erased-filter.ts` | From then on, no reader gets the records that the tombstones below that offset erase. |
  * | 5 | `erasure/key-eraser.ts` | Every replica rewrites the segments that have such records. That ends step 4. |
@@ -25,6 +26,7 @@ import { firstNotBefore } from "../../base/search.ts";
 import { ERASE_AUTO, ERASE_ON } from "../../base/setting-definitions.ts";
 import type { TopicSettings } from "../definitions/settings.ts";
 import { type FoundCopy, findAnyCopy } from "../delays/copies.ts";
+import { isRequestedTombstone, markOf } from "../records/erasing-mark.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
 
 /** How far the deleted keys of a topic are erased. This point and the records alone determine which records are removed. */
@@ -33,8 +35,12 @@ export interface KeyErasure {
   readonly endOffset: number;
   /** No record from this offset on is erased. It exceeds `endOffset` if copies of delayed records follow that. */
   readonly recordsEnd: number;
-  /** From this offset on, only marked tombstones do. It is below `endOffset`, or absent. */
+  /** From this offset on, only marked tombstones do. It is below {@link markedEndOf}, or absent. */
   readonly markedFrom?: number | undefined;
+  /** From this offset on, only requested tombstones do, and the others still wait. It is below `endOffset`, or absent. */
+  readonly deferredFrom?: number | undefined;
+  /** The offsets that replicas have had to cover again for deferred and postponed tombstones: see {@link coveredCountOf}. */
+  readonly repeatedCount?: number | undefined;
   /** The last erasure has added unmarked tombstones without raising `endOffset`, so that offset does not identify it. */
   readonly isRepeated?: boolean | undefined;
   /** The tombstones below `endOffset` that erase nothing yet, because their keys had unfinished jobs. It rises, and is not empty. */
@@ -57,6 +63,8 @@ export const ERASURE_STEP = struct({
   endOffset: INTEGER,
   /** Unmarked tombstones erase too. */
   isAll: FLAG,
+  /** From this offset on, only requested tombstones erase. */
+  deferredFrom: optional(INTEGER),
   /** The changes of `KeyErasure.postponed`. */
   postponed: listOf(INTEGER),
   released: listOf(INTEGER),
@@ -69,20 +77,29 @@ const MARKING = struct({ markedFrom: optional(INTEGER), isRepeated: FLAG });
 const EXCEPTIONS = struct({
   postponed: optional(listOf(INTEGER)),
   promised: optional(PROMISED_ERASURE),
+  deferredFrom: optional(INTEGER),
+  repeatedCount: optional(INTEGER),
 });
 
+/** Whether the point itself says that tombstones wait, whatever the setting is. */
+function hasWaiting({ postponed, promised, deferredFrom }: KeyErasure): boolean {
+  return postponed !== undefined || promised !== undefined || deferredFrom !== undefined;
+}
+
 /** Whether the point needs the fields that exist from feature level 26 on. */
-export function hasExceptions({ postponed, promised }: KeyErasure): boolean {
-  return postponed !== undefined || promised !== undefined;
+export function hasExceptions(point: KeyErasure): boolean {
+  return hasWaiting(point) || point.repeatedCount !== undefined;
 }
 
 export const KEY_ERASURE: Codec<KeyErasure> = {
   write(writer, point) {
     OFFSETS.write(writer, point);
     const { markedFrom, isRepeated = false, postponed, promised } = point;
+    const { deferredFrom, repeatedCount } = point;
     if (markedFrom !== undefined || isRepeated || hasExceptions(point))
       MARKING.write(writer, { markedFrom, isRepeated });
-    if (hasExceptions(point)) EXCEPTIONS.write(writer, { postponed, promised });
+    if (hasExceptions(point))
+      EXCEPTIONS.write(writer, { postponed, promised, deferredFrom, repeatedCount });
   },
   read: (reader) => ({
     ...OFFSETS.read(reader),
@@ -99,8 +116,30 @@ export interface TombstoneRange {
   readonly before: number;
   /** From this offset on, only those count that are marked as erasing. If it is absent, all count. */
   readonly markedFrom?: number | undefined;
+  /** From this offset on, only the requested ones count. */
+  readonly deferredFrom?: number | undefined;
   /** These do not count. They rise. */
   readonly postponed?: readonly number[] | undefined;
+}
+
+export type TombstoneKinds = Pick<TombstoneRange, "markedFrom" | "deferredFrom">;
+
+/** Whether the tombstone in [start, end) is of the kind that counts at its offset. */
+export function isOfKind(
+  { markedFrom = Infinity, deferredFrom = Infinity }: TombstoneKinds,
+  offset: number,
+  bytes: Uint8Array,
+  start = 0,
+  end = bytes.length,
+): boolean {
+  if (offset >= deferredFrom) return isRequestedTombstone(bytes, start, end);
+  return offset < markedFrom || markOf(bytes, start, end) === true;
+}
+
+/** The tombstones from `from` on that have erased their keys. */
+export function erasedRangeOf(point: KeyErasure, from: number): TombstoneRange {
+  const { endOffset: before, markedFrom, deferredFrom, postponed } = point;
+  return { from, before, markedFrom, deferredFrom, postponed };
 }
 
 /** What the rules of this file need of a topic's state. */
@@ -121,7 +160,7 @@ export function erasesKeys({
 }: Pick<ErasingState, "settings" | "deletionsEnd"> & Partial<ErasingState>): boolean {
   const mode = settings.eraseDeletedKeys;
   if (mode === ERASE_ON || (mode === ERASE_AUTO && deletionsEnd > 0)) return true;
-  return hasExceptions(keyErasure);
+  return hasWaiting(keyErasure);
 }
 
 /** All tombstones that have erased their keys, or are going to. */
@@ -137,13 +176,16 @@ export function erasingRangeOf(state: ErasingState): TombstoneRange {
   };
 }
 
-/** The tombstones that no erasure has covered or postponed. @returns undefined if there are none, as far as the state shows */
+/**
+ * The tombstones that no erasure has covered or postponed. If some are deferred, the range also has the requested ones among them.
+ * @returns undefined if there are none, as far as the state shows
+ */
 export function uncoveredRangeOf(state: ErasingState): TombstoneRange | undefined {
   if (!erasesKeys(state)) return undefined;
   const range = erasingRangeOf(state);
   const unmarkedEnd = unmarkedEndOf(state.keyErasure);
   const hasUnmarked = (range.markedFrom ?? range.before) > unmarkedEnd;
-  const from = hasUnmarked ? unmarkedEnd : state.keyErasure.endOffset;
+  const from = hasUnmarked ? unmarkedEnd : markedEndOf(state.keyErasure);
   return Math.max(from, state.startOffset) < range.before ? { ...range, from } : undefined;
 }
 
@@ -165,11 +207,12 @@ export function isPostponed(point: Pick<KeyErasure, "postponed">, offset: number
 }
 
 /**
- * The number of offsets below `offset` that are not postponed. At `endOffset`, it rises with each erasure that covers or
- * releases a tombstone, so it tells whether a replica or an archive has reached that erasure.
+ * Measures the progress of a replica or an archive that has covered the offsets below `offset` for this point. At `endOffset`,
+ * it rises with each erasure that covers or releases a tombstone. If the progress for an earlier point is at least this
+ * number, it has covered these offsets too. The reverse does not hold, so `point` must be the latest one.
  */
 export function coveredCountOf(point: KeyErasure, offset = point.endOffset): number {
-  return offset - countPostponed(point, offset);
+  return offset - countPostponed(point, offset) + (point.repeatedCount ?? 0);
 }
 
 /** Whether the trims since `startOffset` may have removed tombstones that were waiting. No erasure then follows for them. */
@@ -185,8 +228,13 @@ export function mayHaveTrimmedTombstones(state: ErasingState, startOffset: numbe
 }
 
 /** All tombstones below this offset erase, whether they are marked or not. */
-export function unmarkedEndOf({ endOffset, markedFrom }: KeyErasure): number {
-  return markedFrom ?? endOffset;
+export function unmarkedEndOf(point: KeyErasure): number {
+  return point.markedFrom ?? markedEndOf(point);
+}
+
+/** The marked tombstones below this offset erase, whether they are requested or not. */
+export function markedEndOf({ endOffset, deferredFrom }: KeyErasure): number {
+  return deferredFrom ?? endOffset;
 }
 
 /** Whether `next` lets tombstones erase that `last` has passed over. Work that was done for `last` must then be repeated. */
@@ -196,9 +244,21 @@ export function widens(last: KeyErasure, next: KeyErasure): boolean {
 
 /** The offset from which the work that was done for `last` must be repeated for `next`. It is infinite if none must. */
 export function repeatedFrom(last: KeyErasure, next: KeyErasure): number {
-  if (widens(last, next)) return 0;
-  if (last.postponed === next.postponed) return Number.POSITIVE_INFINITY;
-  return last.postponed?.find((offset) => !isPostponed(next, offset)) ?? Number.POSITIVE_INFINITY;
+  return widens(last, next) ? 0 : releasedFrom(last, next);
+}
+
+/** The first tombstone that `last` defers or postpones, and `next` does not. It is infinite if there is none. */
+function releasedFrom(last: KeyErasure, next: KeyErasure): number {
+  const { deferredFrom = Infinity, postponed } = last;
+  const deferred = deferredFrom < markedEndOf(next) ? deferredFrom : Infinity;
+  if (postponed === next.postponed) return deferred;
+  return Math.min(deferred, postponed?.find((offset) => !isPostponed(next, offset)) ?? Infinity);
+}
+
+/** The offset from which `next` covers tombstones that `last` has neither covered nor postponed. */
+export function addedFrom(last: KeyErasure, next: KeyErasure): number {
+  if (unmarkedEndOf(next) > unmarkedEndOf(last)) return unmarkedEndOf(last);
+  return markedEndOf(next) > markedEndOf(last) ? markedEndOf(last) : last.endOffset;
 }
 
 /** The commands that postpone and release nothing. */
@@ -208,7 +268,12 @@ interface PlainErasure {
 }
 
 function stepOf({ kind, endOffset }: PlainErasure): ErasureStep {
-  return { endOffset, isAll: kind === "erase-keys", postponed: [], released: [] };
+  return wholeStep(endOffset, kind === "erase-keys");
+}
+
+/** A step without exceptions. */
+export function wholeStep(endOffset: number, isAll: boolean): ErasureStep {
+  return { endOffset, isAll, deferredFrom: undefined, postponed: [], released: [] };
 }
 
 /** Applies an erasure. @param copiesEnd the offset after the last copy of a delayed record */
@@ -219,22 +284,30 @@ export function keyErasureAfter(
 ): KeyErasure {
   const step = "isAll" in command ? command : stepOf(command);
   const endOffset = Math.max(last.endOffset, step.endOffset);
-  const unmarkedEnd = Math.max(unmarkedEndOf(last), step.isAll ? step.endOffset : 0);
-  const isWidened = unmarkedEnd > unmarkedEndOf(last);
-  const released = new Set(step.released);
-  const kept = last.postponed?.filter((offset) => !released.has(offset)) ?? [];
-  const isRepeated = endOffset === last.endOffset;
-  if (isRepeated && !isWidened && kept.length === (last.postponed?.length ?? 0)) return last;
-  // A step that another one has overtaken must not take back what that has erased.
-  const newFrom = isWidened ? unmarkedEndOf(last) : last.endOffset;
-  const added = step.postponed.filter((offset) => offset >= newFrom && offset < endOffset);
-  const postponed = [...new Set([...kept, ...added])].sort((left, right) => left - right);
-  return {
+  const wholeEnd = Math.min(step.endOffset, step.deferredFrom ?? Infinity);
+  const markedEnd = Math.max(markedEndOf(last), wholeEnd);
+  const unmarkedEnd = Math.max(unmarkedEndOf(last), step.isAll ? wholeEnd : 0);
+  const ends = {
     endOffset,
     recordsEnd: Math.max(last.recordsEnd, endOffset, copiesEnd),
-    ...(unmarkedEnd < endOffset && { markedFrom: unmarkedEnd }),
-    ...(isRepeated && (isWidened || last.isRepeated) && { isRepeated }),
-    ...(postponed.length > 0 && { postponed }),
+    ...(unmarkedEnd < markedEnd && { markedFrom: unmarkedEnd }),
+    ...(markedEnd < endOffset && { deferredFrom: markedEnd }),
+  };
+  const released = new Set(step.released);
+  const kept = last.postponed?.filter((offset) => !released.has(offset)) ?? [];
+  // A step that another one has overtaken must not take back what that has erased.
+  const newFrom = addedFrom(last, ends);
+  if (newFrom === endOffset && kept.length === (last.postponed?.length ?? 0)) return last;
+  const added = step.postponed.filter((offset) => offset >= newFrom && offset < endOffset);
+  const postponed = [...new Set([...kept, ...added])].sort((left, right) => left - right);
+  const next = { ...ends, ...(postponed.length > 0 && { postponed }) };
+  const isRepeated = endOffset === last.endOffset && (widens(last, next) || last.isRepeated);
+  const distance = last.endOffset - releasedFrom(last, next);
+  const repeatedCount = (last.repeatedCount ?? 0) + (distance > 0 ? distance + added.length : 0);
+  return {
+    ...next,
+    ...(isRepeated && { isRepeated }),
+    ...(repeatedCount > 0 && { repeatedCount }),
     ...(last.promised && { promised: last.promised }),
   };
 }
@@ -261,12 +334,15 @@ export function withoutPromise(point: KeyErasure, checked: PromisedErasure): Key
 export function restoredKeyErasure(archived: KeyErasure, nextOffset: number): KeyErasure {
   const within = (offset: number) => Math.min(offset, nextOffset);
   const endOffset = within(archived.endOffset);
-  const { markedFrom = endOffset, promised } = archived;
+  const { promised, repeatedCount } = archived;
+  const [markedFrom, deferredFrom] = [unmarkedEndOf(archived), within(markedEndOf(archived))];
   const postponed = archived.postponed?.filter((offset) => offset < endOffset) ?? [];
   return {
     endOffset,
     recordsEnd: within(archived.recordsEnd),
-    ...(markedFrom < endOffset && { markedFrom }),
+    ...(markedFrom < deferredFrom && { markedFrom }),
+    ...(deferredFrom < endOffset && { deferredFrom }),
+    ...(repeatedCount !== undefined && { repeatedCount }),
     ...(postponed.length > 0 && { postponed }),
     ...(promised && {
       promised: {

@@ -62,6 +62,7 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
     kind: "erase-keys-except",
     endOffset: 2,
     isAll: true,
+    deferredFrom: 1,
     postponed: [1],
     released: [0],
   },

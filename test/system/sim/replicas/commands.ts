@@ -10,7 +10,11 @@ import {
   OUTCOME_RENEWED,
 } from "../../../../src/topics/groups/commands.ts";
 import type { PartitionCommand, ProposedCommand } from "../../../../src/topics/state/commands.ts";
-import { type ErasureStep, erasesKeys } from "../../../../src/topics/state/erasure-point.ts";
+import {
+  type ErasureStep,
+  erasesKeys,
+  wholeStep,
+} from "../../../../src/topics/state/erasure-point.ts";
 import type { TransactionCommand } from "../../../../src/topics/transactions/commands.ts";
 import { append, appendDelayed, openProducer } from "./appends.ts";
 import { drawGroupSettings, drawTopicChanges } from "./settings.ts";
@@ -305,7 +309,7 @@ export function eraseKeys(
   if (leader.machine.copies.holdsPlans || state.isRestoring) return undefined;
   const endOffset = draw.chance(0.7) ? state.stableOffset : turn.offset();
   const isAll = mode === ERASE_ON;
-  return leader.handle.eraseKeys({ endOffset, isAll, postponed: [], released: [], ...exceptions });
+  return leader.handle.eraseKeys({ ...wholeStep(endOffset, isAll), ...exceptions });
 }
 
 /** Postpones whatever is at some offsets, and releases others. */
