@@ -10,6 +10,9 @@
  */
 import { PARTITION_COUNT_MAX } from "./partitions.ts";
 
+/** The `cleanOffset` of a reader that keeps no records, and so cannot miss a deletion. Higher values belong to lists. */
+export const KEEPS_NOTHING = 2 ** 52 - 1;
+
 /** Where a reader continues in one partition. */
 export interface PartitionPosition {
   readonly offset: number;

@@ -1,7 +1,12 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { Client } from "@connectrpc/connect";
 import { EMPTY_BYTES } from "../base/bytes.ts";
-import { formatCursor, type PartitionPosition, parseCursor } from "../base/cursor.ts";
+import {
+  formatCursor,
+  KEEPS_NOTHING,
+  type PartitionPosition,
+  parseCursor,
+} from "../base/cursor.ts";
 import { parsePartitionName, partitionName } from "../base/partitions.ts";
 import type { ConsumeRequestSchema, LogService } from "../gen/proglog/v1/log_service_pb.ts";
 import { type ConsumedRecord, ReadDirection } from "../gen/proglog/v1/record_pb.ts";
@@ -215,7 +220,7 @@ export class RecordWindow {
       const request = {
         topic: isNamed ? this.#topic : partitionName(this.#topic, partition),
         start: startOf({ offset }),
-        cleanOffset: status.compaction?.cleanOffset ?? 0n,
+        cleanOffset: BigInt(KEEPS_NOTHING),
       };
       const page = await this.#read(request, signal);
       for (const one of page.records) stored.add(one.offset);
@@ -232,7 +237,7 @@ export class RecordWindow {
       if (position === undefined || status === undefined) return position;
       return {
         offset: Math.max(position.offset, Number(status.firstOffset)),
-        cleanOffset: Math.max(position.cleanOffset, Number(status.compaction?.cleanOffset ?? 0n)),
+        cleanOffset: KEEPS_NOTHING,
       };
     });
   }

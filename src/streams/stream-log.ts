@@ -1,4 +1,5 @@
 import { EMPTY_BYTES, encodeText } from "../base/bytes.ts";
+import { KEEPS_NOTHING } from "../base/cursor.ts";
 import { elementAt, hasReason } from "../base/errors.ts";
 import { partitionOfId } from "../base/partitions.ts";
 import type { TopicResource } from "../service/access/rules.ts";
@@ -335,7 +336,8 @@ function selectionOf({ topic, key }: StreamPlace, offset: number | undefined): S
     start,
     consistency: undefined,
     isNewestFirst: false,
-    cleanOffset: 0,
+    // The protocol has no place for this value, and a look-up shows whether the stream was deleted.
+    cleanOffset: KEEPS_NOTHING,
     sizes: SIZES,
   };
 }

@@ -87,6 +87,7 @@ import {
 } from "./state/erasure-point.ts";
 import type { CommandOutcome } from "./state/partition-state.ts";
 import { hasArchivedName } from "./state/restore-point.ts";
+import type { ErasedTombstones } from "./state/tombstone-removal.ts";
 import type {
   Acknowledgement,
   Appending,
@@ -728,6 +729,15 @@ export class PartitionHandle implements Partition {
         ? { kind: "erase-keys-except", ...step }
         : { kind: isAll ? "erase-keys" : "erase-marked-keys", endOffset };
     await this.#propose(command, "compacted");
+  }
+
+  /** Begins the retention of these tombstones. */
+  async noteErased(erased: ErasedTombstones): Promise<void> {
+    await this.#propose({ kind: "note-erased", ...erased }, "compacted");
+  }
+
+  async removeTombstones(mark: number): Promise<void> {
+    await this.#propose({ kind: "remove-tombstones", mark }, "compacted");
   }
 
   /** Notes that no tombstone of this promise is waiting any more. */

@@ -104,6 +104,12 @@ export class ReplicaHealth {
           return here?.entry.replicaId === replicaId ? here.machine.history.nextOffset : undefined;
         }),
       keyErasure: (id) => this.#node.replicas.get(id)?.machine.state.keyErasure.endOffset,
+      tombstones: ({ partitionId, replicaId }) => {
+        const here = this.#node.replicas.get(partitionId);
+        if (here?.entry.replicaId !== replicaId) return undefined;
+        const { erasedTombstones: erased, state } = here.machine;
+        return { erased, removedMark: state.tombstoneRemoval.removed.mark };
+      },
       finishErasure: (wanted) => this.#node.purge.finish(wanted),
       ...keyIndexHandlers(this.#node),
     };

@@ -2,6 +2,7 @@
 
 import { type Decoded, FLAG, INTEGER, listOf, optional, struct } from "../../base/codec.ts";
 import { FINGERPRINT } from "../../topics/state/fingerprints.ts";
+import { ERASED_TOMBSTONES } from "../../topics/state/tombstone-removal.ts";
 import type { PeerCalls } from "./peers.ts";
 import { joinTag, PeerProtocol, type RequestIn, type ResponseIn } from "./protocol.ts";
 
@@ -39,6 +40,12 @@ const REPLICA_CALLS = {
   hasKeyIndex: { tag: 9, request: INTEGER, response: FLAG },
   /** The `KeyErasure.endOffset` of the replica of that partition; nothing if it is not in service. */
   keyErasure: { tag: 10, request: INTEGER, response: optional(INTEGER) },
+  /** `PartitionMachine.erasedTombstones`, and the mark of the replica's removed ones; nothing if it is not in service. */
+  tombstones: {
+    tag: 61,
+    request: struct(REPLICA),
+    response: optional(struct({ erased: ERASED_TOMBSTONES, removedMark: INTEGER })),
+  },
   /** See `JournalPurge.finish`. */
   finishErasure: {
     tag: 11,

@@ -206,11 +206,12 @@ export class ReadCursor implements WaitingReader {
     this.reservedLimits = reserve(limits, share);
     // Without a share here, the request's reservation may cover the reads of other partitions too.
     const waiter = share && context;
+    const from = this.#ahead ? undefined : this.#topic.skipWaited?.(this.offset);
     const reading =
       this.#ahead ?? this.#topic.readRun(this.offset, { ...this.reservedLimits, waiter });
     this.#ahead = undefined;
     const slice = this.#toSlice(await (context.keepingShare?.(() => reading) ?? reading));
-    this.#options.deletions?.check(this.offset);
+    this.#options.deletions?.check(from ?? this.offset);
     share?.hold(slice.byteLength);
     this.#diskBytes = slice.byteLength;
     return this.#accept(slice);

@@ -1,13 +1,16 @@
-import { ProglogError } from "../../base/errors.ts";
+import { KEEPS_NOTHING } from "../../base/cursor.ts";
+import { elementAt, hasReason, ProglogError } from "../../base/errors.ts";
+import { isTombstone } from "../../topics/records/record.ts";
 import type { Partition } from "../../topics/topics.ts";
+import type { RequestContext } from "../context.ts";
 import { isOfList } from "./live-list.ts";
-import type { Selection } from "./selection.ts";
+import { type Selection, sourceOf } from "./selection.ts";
 
 type MarkedPartition = Pick<Partition, "info" | "status" | "marks"> &
   Partial<Pick<Partition, "compaction">>;
 
 /**
- * Refuses readers of a compacted topic that would miss a deletion: a mark has been removed, and the reader may have the
+ * Refuses readers that would miss a deletion: a tombstone has been removed, and the reader may have the
  * records that it deletes. A reader can also ask to be refused wherever compaction may have removed any record.
  */
 export class DeletionWatch {
@@ -15,6 +18,20 @@ export class DeletionWatch {
   readonly cleanOffset: number;
   readonly #topic: MarkedPartition;
   readonly #requiresUncompacted: boolean;
+
+  /** A reader of one key counts as new if the key's records show that it has missed nothing. */
+  static async begin(
+    topic: Partition,
+    selection: Selection,
+    offset: number,
+    context: RequestContext,
+  ): Promise<DeletionWatch> {
+    const watch = new DeletionWatch(topic, selection, offset);
+    const { isNewestFirst, isPrefix, key } = selection;
+    if (isNewestFirst || isPrefix || key.length === 0 || !watch.#mayMiss(offset)) return watch;
+    const asNew = new DeletionWatch(topic, { ...selection, cleanOffset: KEEPS_NOTHING }, offset);
+    return (await missesNoDeletion(topic, selection, offset, context)) ? asNew : watch;
+  }
 
   constructor(
     topic: MarkedPartition,
@@ -37,15 +54,20 @@ export class DeletionWatch {
   /** Call it after the records from `offset` on were read. @throws DELETIONS_MISSED, OFFSET_OUT_OF_RANGE */
   check(offset: number): void {
     if (this.#requiresUncompacted) this.#checkUncompacted(offset);
+    if (!this.#mayMiss(offset)) return;
     const { marksBefore } = this.#topic.marks;
-    if (marksBefore <= Math.max(offset, this.cleanOffset)) return;
     const { name } = this.#topic.info;
     const { firstOffset, nextOffset } = this.#topic.status();
     throw new ProglogError(
       "DELETIONS_MISSED",
-      `Cannot read topic "${name}" from offset ${offset}: tombstones below offset ${marksBefore} have been removed, so the reader may have missed deletions`,
+      `Cannot read topic "${name}" from offset ${offset}: tombstones below offset ${marksBefore} have been removed, so the reader may have missed deletions. A reader that continues must pass the cursor or the clean_offset of its last response`,
       { metadata: { offset, marksBefore, firstOffset, nextOffset } },
     );
+  }
+
+  #mayMiss(offset: number): boolean {
+    const { marksBefore, cleanOffsetMin = marksBefore } = this.#topic.marks;
+    return offset < marksBefore && this.cleanOffset < cleanOffsetMin;
   }
 
   /** `cleanOffset` cannot tell this: it rises only after a compaction has rewritten all of its segments. */
@@ -60,4 +82,34 @@ export class DeletionWatch {
       { metadata: { offset, firstOffset, nextOffset } },
     );
   }
+}
+
+/**
+ * A removed tombstone precedes all remaining records of its key. The reader has therefore passed it if the first of those is at or
+ * before `offset`. Nor does it need that tombstone if it gets a later one.
+ */
+async function missesNoDeletion(
+  topic: Partition,
+  selection: Selection,
+  offset: number,
+  context: RequestContext,
+): Promise<boolean> {
+  const source = sourceOf(topic, selection, context);
+  const limits = { recordsMax: 1, bytesMax: 1, waiter: context };
+  for (let at = 0; Math.max(at, topic.status().firstOffset) < topic.status().nextOffset;) {
+    if (context.reason !== undefined) throw context.reason;
+    const from = Math.max(at, topic.status().firstOffset);
+    try {
+      const run = await context.reserving(() => source.readRun(from, limits));
+      at = run.resumeOffset;
+      if (run.count === 0) continue;
+      const first = elementAt(run.offsets, 0);
+      if (!isTombstone(run.bytes.subarray(run.starts[0], run.ends[0]))) return first <= offset;
+      return first < offset || first >= topic.marks.marksBefore;
+    } catch (error) {
+      const isTrimmed = from < topic.status().firstOffset;
+      if (!isTrimmed || !hasReason(error, "OFFSET_OUT_OF_RANGE")) throw error;
+    }
+  }
+  return false;
 }

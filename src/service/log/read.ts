@@ -90,7 +90,7 @@ async function readPage(
   };
   const source = sourceOf(topic, request, context);
   const offset = await resolveStart(topic, request, context, need, mustSeeAll);
-  const deletions = new DeletionWatch(topic, request, offset);
+  const deletions = await DeletionWatch.begin(topic, request, offset, context);
   const { isNewestFirst, start } = request;
   let slice: RecordSlice;
   let isCut: boolean;

@@ -31,7 +31,7 @@ export async function startTail(
   const presentId = replica.partition?.topic.id;
   const source = sourceOf(replica, request, context);
   const offset = await resolveStart(replica, request, context, need);
-  const deletions = new DeletionWatch(replica, request, offset);
+  const deletions = await DeletionWatch.begin(replica, request, offset, context);
   const list = LiveList.of(replica, request, offset);
   // A partition's own ID outlasts a growth. But the keys of a list may then move to the new partitions.
   const topicId = (list && presentId) || request.topicId || replica.info.id;

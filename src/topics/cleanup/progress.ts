@@ -6,6 +6,8 @@ export interface DeletionMarks {
   readonly cleanOffset: number;
   /** Those below this one have gone, or will soon. */
   readonly marksBefore: number;
+  /** A reader needs this `cleanOffset` to pass below `marksBefore`, which is the default. See `RemovalStep.mark`. */
+  readonly cleanOffsetMin?: number;
 }
 
 /** How far the replica here is compacted. */

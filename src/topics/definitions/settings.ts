@@ -156,7 +156,13 @@ export type TopicSettingName = keyof typeof TOPIC_SETTINGS;
  */
 const GROWN_FROM_ONE = { tag: 999, lengthMax: 0 } as const;
 
-type TextSettingName = KafkaConfigName | "grownFromOne";
+/**
+ * Present, with an empty value, if `tombstone-retention` applies without compaction too. From feature level 26 on, a topic gets it
+ * when it is created or that setting is given.
+ */
+const REMOVES_TOMBSTONES = { tag: 23, lengthMax: 0 } as const;
+
+type TextSettingName = KafkaConfigName | "grownFromOne" | "removesTombstones";
 
 /** One of our settings, or a config that a Kafka client has given. */
 export type StoredSettingName = TopicSettingName | TextSettingName;
@@ -175,6 +181,7 @@ export const TOPIC_SETTING_TABLE = new SettingTable<TopicSettingName, TextSettin
   "topic",
   {
     grownFromOne: GROWN_FROM_ONE,
+    removesTombstones: REMOVES_TOMBSTONES,
     ...(Object.fromEntries(
       KAFKA_CONFIG_NAMES.map((name, index) => [
         name,

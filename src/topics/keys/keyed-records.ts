@@ -135,11 +135,15 @@ export class PartitionKeyedRecords implements KeyedRecords {
     return undefined;
   }
 
+  skipWaited(offset: number): number {
+    const { from, to } = this.#waited;
+    return offset < from ? offset : Math.max(offset, Math.min(to, this.status().nextOffset));
+  }
+
   async readRun(offset: number, limits: ReadLimits): Promise<RecordRun> {
     const { nextOffset } = this.status();
-    const waited = this.#waited;
     // A reader that has waited misses nothing when records of other keys were trimmed meanwhile.
-    const from = offset < waited.from ? offset : Math.max(offset, Math.min(waited.to, nextOffset));
+    const from = this.skipWaited(offset);
     await this.#topic.resolve({ at: "offset", offset: from }); // throws when it is out of range
     const before = Math.min(limits.endOffset ?? nextOffset, nextOffset);
     const waiting = this.#waitingFrom(from);

@@ -145,6 +145,12 @@ export class OrderedKeys implements KeyWalk {
     return true;
   }
 
+  #noteRemoved(offsets: readonly number[], run: RecordRun): void {
+    const found = new Set(run.offsets.slice(0, run.count));
+    this.#replica.keys.noteRemoved(offsets.filter((offset) => !found.has(offset)));
+    this.#deletedCount += offsets.length - run.count;
+  }
+
   /** Reads the records of the first waiting keys. Those that have been removed are missing from the run. */
   async #read(keysMax: number, bytesMax: number): Promise<{ run?: RecordRun; listed: Listed[] }> {
     const { reader, state } = this.#replica;
@@ -162,7 +168,10 @@ export class OrderedKeys implements KeyWalk {
       offsets.sort((one, other) => one - other);
       try {
         const { run, doneCount } = await reader.readScattered(offsets, { bytesMax });
-        if (doneCount === offsets.length) return { run, listed: this.#waiting.splice(0, end) };
+        if (doneCount === offsets.length) {
+          if (run.count < doneCount) this.#noteRemoved(offsets, run);
+          return { run, listed: this.#waiting.splice(0, end) };
+        }
         // The records that were read are not those of the first keys.
         this.#readCountMax = Math.max(1, Math.min(doneCount, offsets.length >> 1));
       } catch (error) {

@@ -173,6 +173,8 @@ export interface RecordSource {
    *   records before a damaged one are returned first
    */
   readRun(offset: number, limits: ReadLimits): Promise<RecordRun>;
+  /** Where a read from `offset` begins, if the reader has waited while only the records of other keys were appended. */
+  skipWaited?(offset: number): number;
   /** False when there is no record at or after `offset` yet: then wait. Cheap. */
   mayHaveFrom(offset: number): boolean;
   /**

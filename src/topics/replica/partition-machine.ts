@@ -73,6 +73,7 @@ import { refusalOfCommand } from "../state/levels.ts";
 import { decodePartitionData } from "../state/partition-data.ts";
 import { type CommandOutcome, PartitionState } from "../state/partition-state.ts";
 import { restoredMarksBefore } from "../state/restore-point.ts";
+import { type ErasedTombstones, erasedBelow } from "../state/tombstone-removal.ts";
 import { CutHooks } from "../transactions/cut-hooks.ts";
 import { AcceptedRecords, type NewRecords } from "./accepted-records.ts";
 import { BacklogMemory } from "./backlog-memory.ts";
@@ -264,9 +265,16 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   }
 
   get marks(): DeletionMarks {
-    const { compaction, restore } = this.state;
-    const marksBefore = Math.max(compaction.marksBefore, restoredMarksBefore(restore));
-    return { cleanOffset: Math.max(marksBefore, this.compactor.done.cleanOffset), marksBefore };
+    const { compaction, restore, tombstoneRemoval } = this.state;
+    const { erased, removed } = tombstoneRemoval;
+    const marksBefore = Math.max(
+      compaction.marksBefore,
+      restoredMarksBefore(restore),
+      removed.before,
+    );
+    const cleanOffset = Math.max(marksBefore, this.compactor.done.cleanOffset, erased.mark);
+    const isRepeated = removed.mark > marksBefore;
+    return { cleanOffset, marksBefore, ...(isRepeated && { cleanOffsetMin: removed.mark }) };
   }
 
   get compaction(): CompactionProgress | undefined {
@@ -598,6 +606,11 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     return Math.min(...offsets.map((offset) => offset ?? 0));
   }
 
+  /** The tombstones that have nothing left to erase in the files, also after a power cut. */
+  get erasedTombstones(): ErasedTombstones {
+    return erasedBelow(this.state.keyErasure, this.savedKeysErasedOffset);
+  }
+
   /**
    * Stored frames of [firstOffset, endOffset) for a peer; see `Log.stored`. Damage that it finds is repaired in the
    * background, if possible.
@@ -833,7 +846,7 @@ const KEY_ERASURES = ["erase-keys", "erase-marked-keys", "erase-keys-except"];
 /** Whether the command lets compaction or erasure remove more records. */
 function plansRemoval(command: PartitionCommand): boolean {
   if (command.kind === "transaction") return command.command.kind === "erase-aborted";
-  return ["compact", "erase-copies", ...KEY_ERASURES].includes(command.kind);
+  return ["compact", "erase-copies", "remove-tombstones", ...KEY_ERASURES].includes(command.kind);
 }
 
 /** Whether the command may be one of `ErasedJobs`. The reason why such a job failed may quote its record. */

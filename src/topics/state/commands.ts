@@ -53,6 +53,7 @@ import {
 } from "./batches.ts";
 import { ERASURE_STEP, PROMISED_ERASURE } from "./erasure-point.ts";
 import { RECORD_SIZES } from "./record-sizes.ts";
+import { ERASED_TOMBSTONES } from "./tombstone-removal.ts";
 
 /**
  * What a topic's Raft entries hold. Each begins
@@ -257,6 +258,10 @@ const SINGLE_COMMANDS = {
   "settings-promising": [58, SETTINGS_CHANGE],
   /** Clears `KeyErasure.promised`, if it has this value. */
   "end-promise": [59, PROMISED_ERASURE],
+  /** Begins the retention of tombstones that have erased their keys on every replica (`tombstone-removal.ts`). */
+  "note-erased": [64, ERASED_TOMBSTONES],
+  /** Removes those tombstones, if their step has this mark. */
+  "remove-tombstones": [65, struct({ mark: INTEGER })],
 } as const satisfies CommandFormats;
 
 type SingleCommand = OfKind<typeof SINGLE_COMMANDS>;

@@ -39,6 +39,11 @@ import { CanceledOriginals } from "./canceled-originals.ts";
 import { KEY_ERASURE, type KeyErasure, NO_KEY_ERASURE } from "./erasure-point.ts";
 import { RECORD_SIZES, type RecordSizes } from "./record-sizes.ts";
 import { RESTORE_POINT, type RestorePoint } from "./restore-point.ts";
+import {
+  NO_TOMBSTONE_REMOVAL,
+  TOMBSTONE_REMOVAL,
+  type TombstoneRemoval,
+} from "./tombstone-removal.ts";
 
 /**
  * How far a topic is to be compacted. This point and the records alone determine which records are removed:
@@ -129,6 +134,8 @@ interface SectionData {
   /** The offsets of the states and closing marks of HTTP streams that were appended since feature level 25. */
   streamRecords: OffsetRanges;
   kept: KeptJobs;
+  /** Invariant: `removed.before <= erased.before <= keyErasure.endOffset`. */
+  tombstoneRemoval: TombstoneRemoval;
 }
 
 /** The fields outside {@link SectionData} precede the sections in the encoding, and their list is final. */
@@ -173,6 +180,7 @@ export function newPartitionData(extent: PartitionExtent): PartitionData {
     deletionsEnd: 0,
     streamRecords: new OffsetRanges(STREAM_RANGES_MAX),
     kept: new KeptJobs(),
+    tombstoneRemoval: NO_TOMBSTONE_REMOVAL,
   };
 }
 
@@ -355,6 +363,11 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
     codec: codecOf(CanceledOriginals),
     isUsed: (originals) => !originals.isUnused,
     isLarge: true,
+  },
+  tombstoneRemoval: {
+    tag: 38,
+    codec: TOMBSTONE_REMOVAL,
+    isUsed: ({ erased }) => erased.mark > 0,
   },
   // A restore takes the runs from the records.
   kept: {

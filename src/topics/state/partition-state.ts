@@ -51,6 +51,7 @@ import {
 import type { RecordSizes } from "./record-sizes.ts";
 import { endRestore, restoreBlock, restoreStatePiece } from "./restore-commands.ts";
 import type { RestoredOutcome, RestorePoint } from "./restore-point.ts";
+import { type TombstoneRemoval, withErased, withRemoved } from "./tombstone-removal.ts";
 import { refusalOfIds, stageAnnotations } from "./transaction-effects.ts";
 import {
   applyTransactionCommand,
@@ -110,6 +111,7 @@ interface KnownExtent extends PartitionExtent {
   /** Compaction was there, and may have removed tombstones below this offset. */
   readonly compactedTo?: number;
   readonly keyErasure?: KeyErasure;
+  readonly tombstoneRemoval?: TombstoneRemoval;
   readonly deletionsEnd?: number;
   readonly delays?: DelayTable;
 }
@@ -146,6 +148,7 @@ export class PartitionState {
     data.conflictFloor = known.conflictFloor ?? 0;
     data.delays = known.delays ?? data.delays;
     data.keyErasure = known.keyErasure ?? data.keyErasure;
+    data.tombstoneRemoval = known.tombstoneRemoval ?? data.tombstoneRemoval;
     data.deletionsEnd = known.deletionsEnd ?? 0;
     // A compacted segment may extend beyond the point, which never passes a waiting record.
     const end = Math.min(known.compactedTo ?? 0, data.delays.waiting.oldestOffset);
@@ -288,6 +291,10 @@ export class PartitionState {
     return this.#data.keyErasure;
   }
 
+  get tombstoneRemoval(): TombstoneRemoval {
+    return this.#data.tombstoneRemoval;
+  }
+
   /** See `ErasingState.deletionsEnd`. */
   get deletionsEnd(): number {
     return this.#data.deletionsEnd;
@@ -403,7 +410,8 @@ export class PartitionState {
   get conflictWindowStart(): number {
     const data = this.#data;
     const start = data.nextOffset - windowRecordsOf(data.settings);
-    return Math.max(data.startOffset, data.conflictFloor, start);
+    const removedEnd = data.tombstoneRemoval.removed.before;
+    return Math.max(data.startOffset, data.conflictFloor, removedEnd, start);
   }
 
   /**
@@ -515,6 +523,14 @@ export class PartitionState {
         if (command.endOffset > removableEndOf(data))
           return refuse("OFFSET_OUT_OF_RANGE", { offset: command.endOffset });
         data.keyErasure = keyErasureAfter(data.keyErasure, command, data.delays.copies.end);
+        return { kind: "compacted" };
+      case "note-erased":
+        if (command.before > data.keyErasure.endOffset)
+          return refuse("OFFSET_OUT_OF_RANGE", { offset: command.before });
+        data.tombstoneRemoval = withErased(data.tombstoneRemoval, command);
+        return { kind: "compacted" };
+      case "remove-tombstones":
+        data.tombstoneRemoval = withRemoved(data.tombstoneRemoval, command.mark);
         return { kind: "compacted" };
       case "release":
         return this.#release(command);

@@ -181,6 +181,8 @@ function merged(end: RestoreEnd): PartitionData {
     deletionsEnd: restoredDeletionsEnd(end),
     streamRecords: archived.streamRecords,
     kept: own.kept,
+    // The archive may have tombstones that the original had removed, with the records that they erase.
+    tombstoneRemoval: own.tombstoneRemoval,
     archived: own.archived,
     sizes: own.sizes,
     jobRequests: own.jobRequests,

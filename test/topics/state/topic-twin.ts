@@ -67,6 +67,8 @@ export class TopicTwin {
       case "erase-keys-except":
       case "settings-promising":
       case "end-promise":
+      case "note-erased":
+      case "remove-tombstones":
       case "compact":
       case "restore":
       case "restore-state":

@@ -65,8 +65,9 @@ export class LocalFeed implements Feed, WaitingReader {
   /** Gets the next records, or moves past offsets that have none. @throws as `RecordSource.readRun`; DELETIONS_MISSED */
   async read(limits: ReadLimits): Promise<void> {
     const { deletions, list, source } = this.#start;
+    const from = source.skipWaited?.(this.offset) ?? this.offset;
     const run = await source.readRun(this.offset, limits);
-    deletions.check(this.offset);
+    deletions.check(from);
     if (list !== undefined) {
       const passed = await list.pass(sliceOf(run, WHOLE_RUN, this.#highWatermark));
       this.#cleanOffset = passed.cleanOffset ?? this.#cleanOffset;

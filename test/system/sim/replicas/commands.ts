@@ -40,6 +40,10 @@ type Generator = readonly [weight: number, generate: (turn: Turn) => unknown];
 /** `restore.ts` proposes these in their order. */
 const RESTORE: Generator = [0, () => {}];
 
+function shortenTombstoneRetention({ leader }: Turn) {
+  return leader.handle.update({ deletionRetentionMs: 0, removesTombstones: "" }, []);
+}
+
 const NEVER = new AbortController().signal;
 
 export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
@@ -73,6 +77,8 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
     ({ leader, state: { keyErasure } }) =>
       keyErasure.promised && leader.handle.endPromise(keyErasure.promised),
   ],
+  "note-erased": [1, shortenTombstoneRetention],
+  "remove-tombstones": [1, shortenTombstoneRetention],
   archived: [
     1,
     (turn) => turn.propose({ kind: "archived", generation: 1, endOffset: turn.offset() }),
