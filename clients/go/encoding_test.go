@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -89,5 +90,21 @@ func TestARecordThatWasReadCanBeAppended(t *testing.T) {
 	tombstone := &pb.Record{Deletion: true, Erases: new(false), Headers: own}
 	if err := proto.Unmarshal(encoded, &got); err != nil || !proto.Equal(&got, tombstone) {
 		t.Errorf("the copy is %v, %v", &got, err)
+	}
+}
+
+func TestACopyKeepsItsTimeToLive(t *testing.T) {
+	for _, ttl := range []time.Duration{0, 1500 * time.Millisecond, ttlMax, Forever} {
+		encoded, _, refusal := (&Record{Key: []byte("k"), TTL: ttl}).encode()
+		var stored pb.Record
+		if err := proto.Unmarshal(encoded, &stored); refusal != nil || err != nil {
+			t.Fatal(refusal, err)
+		}
+		read := decodeRecord(&pb.ConsumedRecord{Record: &stored}, 0)
+		copied, _, _ := read.encode()
+		expires := ttl != 0 && ttl != Forever
+		if read.TTL != ttl || read.ExpiryTime().IsZero() == expires || string(copied) != string(encoded) {
+			t.Errorf("the TTL %v was read as %v, until %v", ttl, read.TTL, read.ExpiryTime())
+		}
 	}
 }

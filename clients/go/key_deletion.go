@@ -11,9 +11,8 @@ import (
 // one, so short calls might never succeed.
 const erasureCallTime = 10 * time.Minute
 
-// Erase makes [Topic.DeleteKeys] erase the records now, and wait until no replica has them in any file, or its context
-// ends. This needs the permission delete on the whole topic. In a topic that keeps the history of deleted keys, it fails with
-// [ReasonErasureOff].
+// Erase makes [Topic.DeleteKeys] wait until no replica has the records in any file, or its context ends. In a topic that
+// keeps the history of deleted keys, it fails with [ReasonErasureOff].
 func Erase() ReadOption {
 	return readOption(func(r *reading) *Error {
 		r.erases = true
@@ -31,9 +30,9 @@ type DeletedKeys struct {
 	KeepsHistory bool
 }
 
-// DeleteKeys deletes a key, or all keys with a prefix, in every partition that has them, and cancels their unfinished
-// jobs. It needs [WithKey] or [WithKeyPrefix], and takes [Erase]. Stop the appends to these keys first. The call is not
-// atomic. If it fails, repeat it.
+// DeleteKeys deletes a key, or all keys with a prefix, in every partition that has them, cancels their unfinished
+// jobs, and begins to erase their records. It needs [WithKey] or [WithKeyPrefix], and takes [Erase]. Stop the appends to
+// these keys first. The call is not atomic. If it fails, repeat it.
 func (t *Topic) DeleteKeys(ctx context.Context, options ...ReadOption) (DeletedKeys, error) {
 	r, err := t.newReading("DeleteKeys", options)
 	switch {

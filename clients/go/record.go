@@ -1,6 +1,8 @@
 package proglog
 
 import (
+	"cmp"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,6 +20,7 @@ import (
 const (
 	idCharactersMax = 256
 	keyBytesMax     = 1024
+	ttlMax          = 100_000 * 24 * time.Hour
 	// The server adds headers with this prefix, and an append cannot set them.
 	reservedPrefix = "proglog-"
 	// Offsets and times in microseconds stay below this value.
@@ -26,6 +29,9 @@ const (
 	keyField, valueField = 1, 2
 )
 
+// Forever is the [Record.TTL] of a key that never expires, even in a topic with [TopicSettings.KeyTTL].
+const Forever time.Duration = math.MaxInt64
+
 // Record is the content of a record. An append copies it, so the caller may reuse its slices.
 type Record struct {
 	// Key identifies the entity that the record belongs to. It selects the partition, and a consumer group processes
@@ -33,8 +39,11 @@ type Record struct {
 	Key     []byte
 	Value   []byte
 	Headers []Header
-	// Tombstone deletes Key, and erases its earlier records: see [TopicSettings.EraseDeletedKeys].
+	// Tombstone deletes Key, and erases its earlier records: see [TopicSettings.EraseDeletedKeys]. It cannot be delayed.
 	Tombstone bool
+	// TTL makes Key expire this long after the append, unless it gets another record before. 0 selects the topic's
+	// [TopicSettings.KeyTTL]. Any other value needs the permission delete. In a copy of a record, it starts again.
+	TTL time.Duration
 	// ID deduplicates the record, and has up to 256 characters. If a record with the same key and ID was appended
 	// within the topic's deduplication window, by any process, this one is not appended.
 	ID string
@@ -109,6 +118,8 @@ type StoredRecord struct {
 	Offset int64
 	// Time is when the server appended the record.
 	Time time.Time
+	// Expired is true if the server has appended this tombstone because its key has expired.
+	Expired bool
 	// Writer is the authenticated caller that appended the record, if the topic has the setting StampWriter.
 	Writer string
 	// OriginalOffset is the offset that the append returned. It differs from Offset when a consumer group receives a
@@ -130,12 +141,20 @@ type StoredRecord struct {
 // it too. It is empty for a record that did not come from a read.
 func (r *StoredRecord) Cursor() string { return r.mark.String() }
 
+// ExpiryTime returns when the key expires, unless it gets another record before. It is zero if the key never does.
+func (r *StoredRecord) ExpiryTime() time.Time {
+	if r.TTL == 0 || r.TTL == Forever {
+		return time.Time{}
+	}
+	return cmp.Or(r.originalTime, r.Time).Add(r.TTL)
+}
+
 // encode validates a record and encodes it as a Record message. options is nil if the record needs none.
 func (r *Record) encode() (encoded []byte, options *pb.RecordOptions, _ *Error) {
 	// Most records have only these two fields, which are much cheaper to encode without a message.
 	encoded = make([]byte, 0, len(r.Key)+len(r.Value)+8)
 	encoded = appendField(appendField(encoded, keyField, r.Key), valueField, r.Value)
-	if len(r.Headers) > 0 || r.Tombstone || !r.EventTime.IsZero() {
+	if len(r.Headers) > 0 || r.Tombstone || r.TTL != 0 || !r.EventTime.IsZero() {
 		var err *Error
 		if encoded, err = r.appendOtherFields(encoded); err != nil {
 			return nil, nil, err
@@ -180,6 +199,17 @@ func (r *Record) appendOtherFields(encoded []byte) ([]byte, *Error) {
 	if r.Tombstone && r.read != nil && r.read.isTombstone {
 		message.Erases = new(false)
 	}
+	switch {
+	case r.TTL == 0:
+	case r.Tombstone || len(r.Key) == 0:
+		return nil, invalid("cannot use a TTL for a tombstone or a record without a key")
+	case r.TTL == Forever:
+		message.Ttl = &durationpb.Duration{}
+	case r.TTL < 0 || r.TTL > ttlMax:
+		return nil, invalid("cannot use the TTL %v: expected up to 100,000 days, or Forever", r.TTL)
+	default:
+		message.Ttl = durationpb.New(max(r.TTL, time.Millisecond))
+	}
 	for position, header := range r.Headers {
 		if slices.Contains(serverHeaders, header.Name) {
 			continue
@@ -216,6 +246,10 @@ func decodeRecord(consumed *pb.ConsumedRecord, partition int) *StoredRecord {
 	if content != nil && content.ClientTimeUnixUs != nil {
 		r.EventTime = time.UnixMicro(*content.ClientTimeUnixUs)
 	}
+	if ttl := content.GetTtl(); ttl != nil {
+		r.TTL = cmp.Or(ttl.AsDuration(), Forever)
+	}
+	r.Expired = content.GetDeletionCause() == pb.DeletionCause_DELETION_CAUSE_EXPIRY
 	var nullHeaders map[int]string
 	for _, header := range content.GetHeaders() {
 		name, isReserved := strings.CutPrefix(header.Name, reservedPrefix)

@@ -90,6 +90,9 @@ type TopicSettings struct {
 	// true, all do, including those that the topic already has. The default, auto, excludes the null values of Kafka's
 	// producers. It is nil even in [TopicInfo.Effective], and resetting "erase_deleted_keys" selects it.
 	EraseDeletedKeys *bool
+	// KeyTTL is the [Record.TTL] of each record with a key that is appended without one. A change affects only later
+	// appends. The default, 0, lets no key expire.
+	KeyTTL *time.Duration
 }
 
 func (s TopicSettings) encode() (*pb.TopicSettings, *Error) {
@@ -108,6 +111,7 @@ func (s TopicSettings) encode() (*pb.TopicSettings, *Error) {
 		CompactionMaxLag:      duration(s.CompactionMaxLag, "CompactionMaxLag", &err),
 		DeletionRetention:     duration(s.DeletionRetention, "DeletionRetention", &err),
 		DeduplicationWindow:   duration(s.DeduplicationWindow, "DeduplicationWindow", &err),
+		KeyTtl:                duration(s.KeyTTL, "KeyTTL", &err),
 		MaxDelay:              duration(s.MaxDelay, "MaxDelay", &err),
 		StampWriter:           s.StampWriter,
 		Compression:           s.Compression,
@@ -140,6 +144,7 @@ func decodeTopicSettings(s *pb.TopicSettings) TopicSettings {
 		CompactionMaxLag:      durationOf(s.CompactionMaxLag),
 		DeletionRetention:     durationOf(s.DeletionRetention),
 		DeduplicationWindow:   durationOf(s.DeduplicationWindow),
+		KeyTTL:                durationOf(s.KeyTtl),
 		MaxDelay:              durationOf(s.MaxDelay),
 		StampWriter:           s.StampWriter,
 		Compression:           s.Compression,

@@ -1,12 +1,20 @@
-import { create, toBinary } from "@bufbuild/protobuf";
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { UsageError } from "../base/command-errors.ts";
 import { didYouMean, isBase64 } from "../base/text.ts";
+import { parseDuration, printDuration } from "../base/units.ts";
 import { visibleLine } from "../base/visible-text.ts";
-import { ConsumedRecord, clientTimeUsOf } from "../client-core/consumed-record.ts";
-import type { RecordHeader, RecordMeta } from "../client-core/records.ts";
+import {
+  ConsumedRecord,
+  clientTimeUsOf,
+  isExpiry,
+  ttlMsOf,
+} from "../client-core/consumed-record.ts";
+import { type RecordHeader, type RecordMeta, TTL_MS_MAX } from "../client-core/records.ts";
 import {
   type ConsumedRecord as ConsumedRecordMessage,
   ConsumedRecordSchema,
+  HeaderSchema,
+  RecordSchema,
 } from "../gen/proglog/v1/record_pb.ts";
 import type { Decoded } from "../schemas/framing.ts";
 import type { Output } from "./output.ts";
@@ -46,12 +54,11 @@ export function showMessage(record: ConsumedRecord, message: ConsumedRecordMessa
 export function copyOf(original: ConsumedRecord): ConsumedRecord {
   const { appendTimeUs, key, offset, value } = original;
   const record = {
+    ...fromBinary(RecordSchema, original.otherFields()),
     key,
     value,
-    headers: original.headers(),
+    headers: original.headers().map((header) => create(HeaderSchema, header)),
     deletion: original.isDeletion(),
-    erases: original.erases(),
-    clientTimeUnixUs: clientTimeUsOf(original),
   };
   const copy = new ConsumedRecord();
   showMessage(
@@ -168,9 +175,24 @@ function toJson(record: ConsumedRecord): Record<string, unknown> {
   }
   const clientTimeUs = clientTimeUsOf(record);
   if (clientTimeUs !== undefined) json["clientTimeUnixUs"] = String(clientTimeUs);
-  if (record.isDeletion())
+  if (record.isDeletion()) {
     Object.assign(json, { deletion: true, erases: record.erases() === true });
+    if (isExpiry(record)) json["expired"] = true;
+  }
+  const ttl = printTtl(record);
+  if (ttl !== undefined) Object.assign(json, { ttl, expiryTime: printExpiryTime(record) });
   return json;
+}
+
+function printTtl(record: ConsumedRecord): string | undefined {
+  const ttlMs = ttlMsOf(record);
+  return ttlMs === undefined ? undefined : printDuration(ttlMs);
+}
+
+/** When the key expires, unless it gets another record. Undefined if it never does. */
+export function printExpiryTime(record: ConsumedRecord): string | undefined {
+  const ttlMs = ttlMsOf(record);
+  return ttlMs ? printTime(record.appendTimeUs + ttlMs * 1_000) : undefined;
 }
 
 function bytesToJson(name: string, bytes: Uint8Array): Record<string, string> {
@@ -206,6 +228,15 @@ const PLACEHOLDERS: Readonly<Record<string, readonly [string, Placeholder]>> = {
   D: [
     '"deleted" for a tombstone',
     (record, output) => output.appendText(record.isDeletion() ? "deleted" : ""),
+  ],
+  E: [
+    '"expired" for the tombstone of an expiry',
+    (record, output) => output.appendText(isExpiry(record) ? "expired" : ""),
+  ],
+  l: ["time to live, if any", (record, output) => output.appendText(printTtl(record) ?? "")],
+  e: [
+    "expiry time, if any, in the form of %d",
+    (record, output) => output.appendText(printExpiryTime(record) ?? ""),
   ],
   h: ["headers as comma-separated name=value pairs", writeHeaders],
   p: ["partition", (_, output, _topic, place) => output.appendText(String(place?.partition ?? 0))],
@@ -277,6 +308,7 @@ const RECORD_KEYS = [
   "clientTimeUnixUs",
   "deletion",
   "erases",
+  "ttl",
   "id",
 ];
 /** Fields that `consume --format json` prints and that are not a part of a new record. */
@@ -285,6 +317,8 @@ const IGNORED_KEYS = [
   "offset",
   "job",
   "time",
+  "expiryTime",
+  "expired",
   "decodedKey",
   "decodedValue",
   "keyError",
@@ -335,7 +369,9 @@ export function parseJsonRecord(line: Uint8Array): JsonRecord {
   if (id !== undefined && (typeof id !== "string" || id === "")) {
     throw new LineError(`"id" must be a string that is not empty${PLAIN_JSON_HINT}`);
   }
+  const ttlMs = readTtl(fields["ttl"]);
   return {
+    ...(ttlMs !== undefined && { ttlMs }),
     ...(id !== undefined && { id: wellFormed(id, "id") }),
     key: readBytes(fields, "key"),
     value: readBytes(fields, "value"),
@@ -408,6 +444,19 @@ function readBytes(fields: Readonly<Record<string, unknown>>, name: string): Uin
 export function wellFormed(text: string, name: string): string {
   if (!/\p{Surrogate}/u.test(text)) return text;
   throw new LineError(`"${name}" contains an unpaired surrogate, which is not valid Unicode`);
+}
+
+function readTtl(value: unknown): number | undefined {
+  if (value === undefined) return undefined;
+  if (typeof value !== "string") throw new LineError('"ttl" must be a string, such as "30s"');
+  let ttlMs: number;
+  try {
+    ttlMs = parseDuration(value);
+  } catch (thrown) {
+    throw new LineError(`"ttl" is invalid: ${(thrown as RangeError).message}`);
+  }
+  if (ttlMs > TTL_MS_MAX) throw new LineError(`"ttl" must be at most ${printDuration(TTL_MS_MAX)}`);
+  return ttlMs;
 }
 
 function readClientTime(value: unknown): bigint | undefined {

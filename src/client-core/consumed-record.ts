@@ -8,14 +8,16 @@ import {
   HEADER_NAME_TAG,
   HEADER_VALUE_TAG,
   RECORD_CLIENT_TIME_UNIX_US_TAG,
+  RECORD_DELETION_CAUSE_NUMBER,
   RECORD_DELETION_TAG,
   RECORD_ERASES_NUMBER,
   RECORD_HEADERS_TAG,
   RECORD_KEY_TAG,
+  RECORD_TTL_NUMBER,
   RECORD_VALUE_TAG,
 } from "../gen/fields.ts";
 import type { RecordHeader } from "./records.ts";
-import { FieldCursor, int64At } from "./wire.ts";
+import { contentsOf, decodeDuration, FieldCursor, int64At, numberIn } from "./wire.ts";
 
 const MAIN_TAGS: readonly number[] = [
   RECORD_KEY_TAG,
@@ -23,6 +25,14 @@ const MAIN_TAGS: readonly number[] = [
   RECORD_HEADERS_TAG,
   RECORD_DELETION_TAG,
 ];
+
+const TTL_TAG = RECORD_TTL_NUMBER * 8 + 2;
+const DELETION_CAUSE_TAG = RECORD_DELETION_CAUSE_NUMBER * 8;
+/** `DeletionCause.EXPIRY`. The library does not load the generated messages. */
+const EXPIRY = 2;
+
+/** The other fields that the functions of this file decode. */
+export const DECODED_TAGS = [RECORD_CLIENT_TIME_UNIX_US_TAG, TTL_TAG, DELETION_CAUSE_TAG];
 
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 
@@ -119,13 +129,13 @@ export class ConsumedRecord {
 
   /**
    * The encoded fields besides key, value, headers and deletion: the client time, and those of newer versions.
-   * @param omittedTag is left out too
+   * @param omittedTags are left out too
    */
-  otherFields(omittedTag?: number): Uint8Array {
+  otherFields(omittedTags?: readonly number[]): Uint8Array {
     const parts: Uint8Array[] = [];
     const cursor = this.#recordCursor();
     for (let start = this.#recordStart; cursor.next(); start = cursor.end) {
-      if (!MAIN_TAGS.includes(cursor.tag) && cursor.tag !== omittedTag)
+      if (!MAIN_TAGS.includes(cursor.tag) && !omittedTags?.includes(cursor.tag))
         parts.push(this.bytes.subarray(start, cursor.end));
     }
     return parts.length === 0 ? EMPTY_BYTES : concat(parts);
@@ -148,6 +158,17 @@ export function clientTimeUsOf(record: ConsumedRecord): bigint | undefined {
   while (cursor.next())
     if (cursor.tag === RECORD_CLIENT_TIME_UNIX_US_TAG) found = int64At(fields, cursor);
   return found;
+}
+
+/** See `Record.ttl` in record.proto. @param fields the record's other fields, if the caller has them */
+export function ttlMsOf(record: ConsumedRecord, fields = record.otherFields()): number | undefined {
+  const duration = fields.length === 0 ? undefined : contentsOf(fields, TTL_TAG).at(-1);
+  return duration && decodeDuration(duration);
+}
+
+/** Whether the record is the tombstone of a key that has expired. */
+export function isExpiry(record: ConsumedRecord): boolean {
+  return numberIn(record.otherFields(), DELETION_CAUSE_TAG) === EXPIRY;
 }
 
 function decodeHeader(bytes: Uint8Array, field: FieldCursor): RecordHeader {

@@ -9,8 +9,10 @@ import {
   RECORD_ERASES_NUMBER,
   RECORD_HEADERS_TAG,
   RECORD_KEY_TAG,
+  RECORD_TTL_NUMBER,
   RECORD_VALUE_TAG,
 } from "../gen/fields.ts";
+import { encodeDuration } from "./wire.ts";
 
 export interface RecordHeader {
   readonly name: string;
@@ -29,6 +31,8 @@ export interface RecordMeta {
   readonly isDeletion?: boolean;
   /** See `Record.erases` in record.proto. It is absent from a new deletion. */
   readonly erases?: boolean | undefined;
+  /** See `Record.ttl` in record.proto. */
+  readonly ttlMs?: number | undefined;
 }
 
 /** A record's encoding before and after its value. Made once for many records with the same. */
@@ -49,6 +53,7 @@ export function encodeFrame(meta: RecordMeta): RecordFrame {
   if (meta.clientTimeUs !== undefined) after.raw(encodeClientTime(meta.clientTimeUs));
   if (meta.isDeletion === true) after.u8(RECORD_DELETION_TAG).u8(1);
   if (meta.erases !== undefined) after.raw(encodeErases(meta.erases));
+  if (meta.ttlMs !== undefined) after.raw(encodeTtl(meta.ttlMs));
   return { before: before.finish(), after: after.finish() };
 }
 
@@ -56,6 +61,16 @@ export function encodeErases(erases: boolean): Uint8Array {
   return new ByteWriter()
     .varint(RECORD_ERASES_NUMBER * 8)
     .u8(Number(erases))
+    .finish();
+}
+
+/** The longest time to live: 100,000 days. */
+export const TTL_MS_MAX = 8_640_000_000_000;
+
+export function encodeTtl(ttlMs: number): Uint8Array {
+  return new ByteWriter(32)
+    .varint(RECORD_TTL_NUMBER * 8 + 2)
+    .sized(encodeDuration(ttlMs))
     .finish();
 }
 

@@ -119,6 +119,12 @@ export function encodeDuration(ms: number): Uint8Array {
   return writer.u8(DURATION_NANOS_TAG).varint(nanos).finish();
 }
 
+/** The milliseconds of a google.protobuf.Duration of 0 or more, rounded up. */
+export function decodeDuration(message: Uint8Array): number {
+  const nanos = numberIn(message, DURATION_NANOS_TAG);
+  return numberIn(message, DURATION_SECONDS_TAG) * 1_000 + Math.ceil(nanos / 1_000_000);
+}
+
 /** Returns the integer field with this tag, or 0 if the message has none. */
 export function numberIn(message: Uint8Array, tag: number): number {
   return optionalNumberIn(message, tag) ?? 0;

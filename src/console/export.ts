@@ -3,6 +3,7 @@ import type { Client } from "@connectrpc/connect";
 import { statusesIn } from "../client-core/removals.ts";
 import type { LogService } from "../gen/proglog/v1/log_service_pb.ts";
 import type { TopicService } from "../gen/proglog/v1/topic_service_pb.ts";
+import { expiryUsOf, isExpiry, printTtl } from "./expiry.ts";
 import { type ListedRecord, windowOf } from "./record-window.ts";
 import type { Source } from "./search.ts";
 import { textOf } from "./text.ts";
@@ -41,10 +42,15 @@ export function toJsonLines(records: readonly ListedRecord[]): string {
   return records.map((found) => `${JSON.stringify(toJson(found))}\n`).join("");
 }
 
-function toJson({ partition, offset, appendTimeUnixUs, record }: ListedRecord) {
-  const micros = `${appendTimeUnixUs % 1_000n}`.padStart(3, "0");
-  const time = new Date(Number(appendTimeUnixUs / 1_000n)).toISOString().replace("Z", `${micros}Z`);
-  const position = { partition, offset: Number(offset), time };
+function printTime(unixUs: bigint): string {
+  const micros = `${unixUs % 1_000n}`.padStart(3, "0");
+  return new Date(Number(unixUs / 1_000n)).toISOString().replace("Z", `${micros}Z`);
+}
+
+function toJson(found: ListedRecord) {
+  const { partition, offset, appendTimeUnixUs, record } = found;
+  const position = { partition, offset: Number(offset), time: printTime(appendTimeUnixUs) };
+  const expiryUs = expiryUsOf(found);
   if (record === undefined) return position;
   const headers = record.headers.map(({ name, value, isNull }) => ({
     name,
@@ -58,6 +64,9 @@ function toJson({ partition, offset, appendTimeUnixUs, record }: ListedRecord) {
     ...(headers.length > 0 && { headers }),
     clientTimeUnixUs: record.clientTimeUnixUs?.toString(),
     ...(record.deletion && { deletion: true, erases: record.erases === true }),
+    expired: isExpiry(record) || undefined,
+    ttl: printTtl(record),
+    expiryTime: expiryUs === undefined ? undefined : printTime(expiryUs),
   };
 }
 

@@ -2,6 +2,7 @@ import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { encodeText } from "../base/bytes.ts";
 import { Action } from "../gen/proglog/v1/access_service_pb.ts";
 import { deleteKey } from "./delete-key.ts";
+import { expiryUsOf } from "./expiry.ts";
 import { GrantedKeys, grantedKeys, keysPlace } from "./granted-keys.tsx";
 import { placeOf } from "./hooks.ts";
 import { KeyList, PAGE_KEYS } from "./key-list.ts";
@@ -78,7 +79,7 @@ export function KeysPart(props: {
           </p>
           <p>
             Unless the topic has erase-deleted-keys off, this permanently erases all records of the
-            key.
+            key, beginning at once.
           </p>
         </Confirmation>
       )}
@@ -146,6 +147,7 @@ function Pages(props: {
     return prefix === "" ? "This topic has no keys." : "No keys begin with this prefix.";
   };
   const partitions = layout.partitionCount > 1 ? ["Partition"] : [];
+  const showsExpiry = shown.some((found) => expiryUsOf(found) !== undefined);
   return (
     <>
       <div ref={top} />
@@ -163,6 +165,7 @@ function Pages(props: {
             "Key",
             "Latest value",
             "Appended",
+            ...(showsExpiry ? ["Expires"] : []),
             ...partitions,
             "Offset",
             ...(onDelete ? ["Action"] : []),
@@ -174,6 +177,7 @@ function Pages(props: {
               key={`${found.partition}-${found.offset}`}
               topic={layout.name}
               found={found}
+              showsExpiry={showsExpiry}
               onDelete={onDelete}
             />
           ))}
@@ -196,8 +200,8 @@ function Pages(props: {
       </div>
       {shown.length > 0 && (
         <p class="soft note">
-          Select a key to see its history. Deleted keys are omitted. To see later changes, select
-          List again.
+          Select a key to see its history. Deleted and expired keys are omitted. To see later
+          changes, select List again.
         </p>
       )}
     </>
@@ -207,12 +211,14 @@ function Pages(props: {
 function Row(props: {
   readonly topic: string;
   readonly found: ListedRecord;
+  readonly showsExpiry: boolean;
   readonly onDelete: OnDelete;
 }) {
-  const { topic, found, onDelete } = props;
+  const { topic, found, showsExpiry, onDelete } = props;
   const { partition, offset, appendTimeUnixUs, record } = found;
   if (record === undefined) return null;
   const history = queryOf(searchOfKey(record.key));
+  const expiryUs = expiryUsOf(found);
   return (
     <tr>
       <th scope="row" class="word">
@@ -226,6 +232,11 @@ function Row(props: {
       <td data-label="Appended">
         <span class="unbroken">{clockTime(appendTimeUnixUs)}</span>
       </td>
+      {showsExpiry && (
+        <td data-label="Expires">
+          <span class="unbroken">{expiryUs === undefined ? "never" : clockTime(expiryUs)}</span>
+        </td>
+      )}
       {partition !== undefined && <td data-label="Partition">{partition}</td>}
       <td data-label="Offset">{`${offset}`}</td>
       {onDelete && (

@@ -6,6 +6,7 @@ import {
   RecordSchema,
 } from "../gen/proglog/v1/record_pb.ts";
 import { Appender } from "./appender.ts";
+import { parseTtl, printTtl } from "./expiry.ts";
 import {
   HEADER_NOTATIONS,
   type Header,
@@ -39,6 +40,7 @@ export function ProduceForm(props: {
   const isByClient = partitionCount > 1 && !isByKey;
   const appender = useMemo(() => new Appender(log, layout), [layout]);
   const [done, setDone] = useState<string>();
+  const [isDeletion, setIsDeletion] = useState(draft?.deletion === true);
   /** A value that was refused as broken JSON. */
   const [refused, setRefused] = useState<string>();
   const key = useRecordField("the key", KEY_NOTATIONS, draft?.key ?? props.searchedKey, notationOf);
@@ -58,7 +60,11 @@ export function ProduceForm(props: {
       value: value.read(),
       headers: headers.read().map((header) => create(HeaderSchema, header)),
       deletion: fields.has("deletion"),
+      // The field is disabled for a tombstone.
+      ttl: parseTtl(`${fields.get("ttl") ?? ""}`),
     };
+    if (record.ttl !== undefined && record.key.length === 0)
+      throw new RangeError("Cannot use a time to live: the record has no key.");
     // Other clients can append a tombstone with a value, or without a key. It may be copied as it is.
     const isCopied = draft?.deletion && record.key === draft.key && record.value === draft.value;
     if (record.deletion && !isCopied && (record.key.length === 0 || record.value.length > 0))
@@ -103,7 +109,22 @@ export function ProduceForm(props: {
         Headers, one per line, as <code>name: value</code>
       </RecordInput>
       <label>
-        <input type="checkbox" name="deletion" defaultChecked={draft?.deletion === true} />{" "}
+        Time to live, after which the key expires
+        <input
+          name="ttl"
+          placeholder="Such as 30s. The default is key-ttl"
+          autocomplete="off"
+          defaultValue={printTtl(draft) ?? ""}
+          disabled={isDeletion}
+        />
+      </label>
+      <label>
+        <input
+          type="checkbox"
+          name="deletion"
+          checked={isDeletion}
+          onChange={(event) => setIsDeletion(event.currentTarget.checked)}
+        />{" "}
         Tombstone, which deletes the key
       </label>
       <p role="status">{done}</p>

@@ -1,4 +1,5 @@
 import { useMemo, useState } from "preact/hooks";
+import { describeTombstone } from "./expiry.ts";
 import { jobPlace } from "./job-link.ts";
 import { Choice, CopyButton } from "./parts.tsx";
 import {
@@ -44,7 +45,7 @@ export function RecordDetails(props: {
       <RecordFacts found={found} />
       <div class="bar">
         <Choice label="Show the value as" all={FORMS} chosen={shown} onChoose={setForm} />
-        <span class="soft">{deletion ? "tombstone" : size(value.length)}</span>
+        <span class="soft">{deletion ? describeTombstone(found.record) : size(value.length)}</span>
       </div>
       <DecodingFailure cause={error} />
       <RecordValue label="Value" bytes={bytes} form={shown} charactersMax={SHOWN_CHARACTERS} />

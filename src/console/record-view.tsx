@@ -4,6 +4,7 @@ import { encodeText } from "../base/bytes.ts";
 import type { ConsumedRecord, Record as LogRecord } from "../gen/proglog/v1/record_pb.ts";
 import { schemaIdOf } from "../schemas/framing.ts";
 import { useDecoded } from "./decoding.ts";
+import { describeTombstone, expiryUsOf, printTtl } from "./expiry.ts";
 import { NOT_BEFORE, ORIGINAL_OFFSET, SERVER_HEADERS } from "./headers.ts";
 import { placeOf } from "./hooks.ts";
 import { jsonTokens } from "./json-tokens.ts";
@@ -49,6 +50,7 @@ export function RecordFacts(props: {
   const { key, headers = [] } = found.record ?? {};
   const reserved = headers.filter(({ name }) => SERVER_HEADERS.has(name));
   const others = headers.filter(({ name }) => !SERVER_HEADERS.has(name));
+  const [ttl, expiryUs] = [printTtl(found.record), expiryUsOf(found)];
   return (
     <dl class="facts">
       {children}
@@ -62,6 +64,12 @@ export function RecordFacts(props: {
           <DecodedPreview bytes={key} charactersMax={1_024} isKey showsCause />
         )}
       </dd>
+      {ttl !== undefined && (
+        <div>
+          <dt>Time to live</dt>
+          <dd>{expiryUs === undefined ? "unlimited" : `${ttl}, until ${clockTime(expiryUs)}`}</dd>
+        </div>
+      )}
       {reserved.slice(0, HEADERS_MAX).map(({ name, value }, at) => (
         <div key={at}>
           <dt>{SERVER_HEADERS.get(name)}</dt>
@@ -162,7 +170,11 @@ export function DelayMark({ record }: { readonly record: LogRecord }) {
 }
 
 export function ValuePreview({ record }: { readonly record: LogRecord }) {
-  return record.deletion ? <i>tombstone</i> : <DecodedPreview bytes={record.value} />;
+  return record.deletion ? (
+    <i>{describeTombstone(record)}</i>
+  ) : (
+    <DecodedPreview bytes={record.value} />
+  );
 }
 
 /** A key in a list, where there is no room to name its schema. */

@@ -9,6 +9,8 @@ const UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 /** What would be invisible, or change what stands around it: controls but line feed and tab, and marks of direction. */
 const UNSEEN = /[\p{Cc}\u061c\u200b-\u200f\u2028-\u202e\u2060-\u2069\ufeff]/gu;
 
+import { describeTombstone, printTtl } from "./expiry.ts";
+
 export type Form = "text" | "json" | "bytes";
 
 /** Stands for a number that the servers did not report: 0 would read as a loss of data. */
@@ -248,7 +250,8 @@ function notesOf(record: ConsumedRecord["record"]): string {
   const ifHex = (what: string, bytes: Uint8Array) =>
     readableTextOf(bytes) === undefined ? [`${what} in hex`] : [];
   return [
-    ...(record.deletion ? ["tombstone"] : []),
+    ...(record.deletion ? [describeTombstone(record)] : []),
+    ...(record.ttl ? [`time to live ${printTtl(record)}`] : []),
     ...ifHex("key", record.key),
     ...ifHex("value", record.value),
     ...record.headers.flatMap(({ name, value, isNull }) =>

@@ -6,15 +6,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { BOOLEAN, having, NUMBER, SIGNAL, STRING } from "../base/option-names.ts";
 import { randomId } from "../client-core/random.ts";
-import { contentsOf, numberIn } from "../client-core/wire.ts";
+import { contentsOf, decodeDuration, numberIn } from "../client-core/wire.ts";
 import {
-  DURATION_NANOS_TAG,
-  DURATION_SECONDS_TAG,
   RECORD_OPTIONS_DELAY_TAG,
   RECORD_OPTIONS_ID_TAG,
   RECORD_OPTIONS_NOT_BEFORE_UNIX_US_TAG,
 } from "../gen/fields.ts";
 import { startProgram } from "../platform/start-program.ts";
+import { ttlOf } from "./append/record-options.ts";
 import { toRetryDelayMs } from "./groups/attempts.ts";
 import { checkKnown } from "./input.ts";
 import { checkExpected, readsOfGiven } from "./transactions/given-records.ts";
@@ -148,15 +147,17 @@ export async function testJob(
   const { schema, attempt = 1, isLastAttempt, idempotencyKey = randomId() } = options;
   const parts = partsOf(given as AnyRecord, schema !== undefined);
   const copy = (content: string | Uint8Array): Bytes => Uint8Array.from(bytesOf(content));
+  const [time, ttl] = [new Date(), ttlOf(parts)];
   const record: LogRecord = {
     offset: 0,
-    time: new Date(),
+    time,
     key: copy(parts.key),
     value: copy(parts.value),
     headers: Object.fromEntries(parts.headers.map(([name, value]) => [name, copy(value)])),
     isDeletion: parts.isDeletion,
     clientTime: (given as Partial<LogRecord>).clientTime,
     notBefore: parts.options?.notBefore,
+    ...(ttl !== undefined && { ttl, expiryTime: ttl ? new Date(+time + ttl) : undefined }),
     text: () => new TextDecoder("utf-8", { ignoreBOM: true }).decode(record.value),
     json: () => JSON.parse(record.text()),
   };
@@ -207,9 +208,7 @@ function withOptions(record: LogRecord, options: Uint8Array | undefined, now: Da
   if (id) Object.defineProperty(record, "id", { value: new TextDecoder().decode(id) });
   const [delay] = contentsOf(options, RECORD_OPTIONS_DELAY_TAG);
   const dueMs = delay
-    ? now.getTime() +
-      numberIn(delay, DURATION_SECONDS_TAG) * 1_000 +
-      numberIn(delay, DURATION_NANOS_TAG) / 1_000_000
+    ? now.getTime() + decodeDuration(delay)
     : numberIn(options, RECORD_OPTIONS_NOT_BEFORE_UNIX_US_TAG) / 1_000;
   return dueMs > 0 ? Object.assign(record, { notBefore: new Date(dueMs) }) : record;
 }

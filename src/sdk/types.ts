@@ -36,7 +36,7 @@ export type RecordHeaders =
   | Readonly<Record<string, string | Uint8Array>>
   | Iterable<readonly [name: string, value: string | Uint8Array]>;
 
-/** The ID and the due time of a record. They can be set on the record, or passed to `append`. */
+/** The ID, the due time and the time to live of a record. They can be set on the record, or passed to `append`. */
 export interface RecordOptions {
   /**
    * Deduplicates the record: 1 to 256 characters. If a record with the same key and ID was appended within the topic's
@@ -50,6 +50,11 @@ export interface RecordOptions {
   readonly delay?: Duration | undefined;
   /** Like `delay`, but a point in time on the server's clock. A record can have only one of the two. */
   readonly notBefore?: Date | undefined;
+  /**
+   * The record's key expires this long after the append, unless it gets another record before. 0 means never, and the default
+   * is the topic's `keyTtl`. It needs a key, and the permission `delete`.
+   */
+  readonly ttl?: Duration | undefined;
 }
 
 /** A record to append. */
@@ -68,12 +73,12 @@ export interface NewRecord<
 }
 
 /**
- * A tombstone: a record that marks its key as deleted. It erases the earlier records of the key, unless it is delayed or
- * the topic's `eraseDeletedKeys` is false.
+ * A tombstone: a record that marks its key as deleted. It erases the earlier records of the key, unless the topic's
+ * `eraseDeletedKeys` is false. It cannot be delayed: to delete a key later, append its record with a `ttl`.
  */
 export interface DeletionMark<
   Headers extends RecordHeaders = Readonly<Record<string, string | Uint8Array>>,
-> extends RecordOptions {
+> extends Omit<RecordOptions, "ttl"> {
   readonly key: string | Uint8Array;
   readonly isDeletion: true;
   readonly headers?: Headers;
@@ -84,7 +89,7 @@ export interface DeletionMark<
  * Anything that can be appended. A string or a `Uint8Array` becomes the value of a record without a key.
  *
  * You can also append a record that you have read. The copy keeps the key, the value, all headers (including repeated
- * names) and `clientTime`. It keeps `notBefore`, and gets a new `offset`, `time` and `writer`.
+ * names) and `clientTime`. It keeps `notBefore` and `ttl`, which starts again, and gets a new `offset`, `time` and `writer`.
  * It has an ID only if you set one, as in `{ ...record, id: record.id }`.
  */
 export type AnyRecord =
@@ -116,6 +121,12 @@ export interface LogRecord {
   readonly headers: Readonly<Record<string, Bytes>>;
   /** True if the record is a tombstone, which marks its key as deleted. */
   readonly isDeletion: boolean;
+  /** Present if the server has appended this tombstone because its key has expired. */
+  readonly isExpiry?: true | undefined;
+  /** The time to live in milliseconds, from the append or from the topic's `keyTtl`. 0 means for ever. */
+  readonly ttl?: number | undefined;
+  /** `time` plus `ttl`: when the key expires, unless it gets another record before. */
+  readonly expiryTime?: Date | undefined;
   /** The ID with which the record was appended, if any. Neither a spread nor an append of the record copies it. */
   readonly id?: string | undefined;
   /** The time at which a delayed record is due for consumer groups. */
@@ -292,8 +303,8 @@ export type DeleteKeysOptions = (
   | { readonly keyPrefix: string | Uint8Array }
 ) & {
   /**
-   * Erases the records now, and waits until no replica has them in any file, or until `signal` aborts. This needs the permission
-   * `delete` on the whole topic. In a topic that keeps the history of deleted keys, it fails with `ERASURE_OFF`.
+   * Waits until no replica has the records in any file, or until `signal` aborts. The erasure begins at once in any case.
+   * In a topic that keeps the history of deleted keys, it fails with `ERASURE_OFF`.
    */
   readonly erase?: boolean | undefined;
   readonly signal?: AbortSignal;
@@ -796,6 +807,8 @@ export interface TopicSettings {
    * excludes the null values of Kafka's producers. With true, all do, including those that the topic already has.
    */
   readonly eraseDeletedKeys?: boolean | "auto";
+  /** The `ttl` of each record with a key that is appended without one. A change affects only later appends. The default, 0, lets no key expire. */
+  readonly keyTtl?: Duration;
   /** The longest `delay` that a record may have. Defaults to 30 days. */
   readonly maxDelay?: Duration;
   /** The number of partitions, from 1 to 1,024. Defaults to 1. Only `addPartitions` changes it. Other settings apply to each. */

@@ -123,3 +123,19 @@ test("a group gets a delayed record when it is due, and a handler can ask for a 
   assert.deepEqual([delayedRecords, waitingRecords], [1, 2]);
   assert.match((await admin.listDeadLetters("jobs", "g"))[0]?.reason ?? "", /at most 7 days/);
 });
+
+test("the ttl of a call overrides that of its record, and a copy can drop it", async () => {
+  const topic = await log.createTopic("ttls");
+  const value = Uint8Array.of(1);
+  const appended = topic.append({ key: "k", value, ttl: "1h" }, { ttl: "2h" });
+  value[0] = 2;
+  await appended;
+  const [read = assert.fail()] = await topic.latest(["k"]);
+  assert.deepEqual([read.value[0], read.expiryTime], [1, new Date(+read.time + 7_200_000)]);
+  await topic.append({ ...read, value: "changed" });
+  await topic.appendAll([read, { ...read, ttl: undefined }]);
+  await topic.append(read, { ttl: 0 });
+  const ttls = (await Array.fromAsync(topic.read())).map(({ ttl }) => ttl);
+  assert.deepEqual(ttls, [7_200_000, 7_200_000, 7_200_000, undefined, 0]);
+  assert.equal((await testJob({ key: "k", value: "v", ttl: "1s" })).record.ttl, 1_000);
+});

@@ -55,6 +55,7 @@ SETTINGS = {
     "compaction": "compaction",
     "prefixDelimiter": "prefix_delimiter",
     "eraseDeletedKeys": "erase_deleted_keys",
+    "keyTtlMs": "key_ttl",
     "leaseMs": "lease",
     "maxAttempts": "max_attempts",
     "retryDelayMs": "retry_delay",
@@ -133,6 +134,8 @@ def to_new_record(fields: Json) -> NewRecord:
         options["not_before"] = EPOCH + fields["notBeforeMs"] * MILLISECOND
     if "clientTimeMs" in fields:
         options["client_time"] = EPOCH + fields["clientTimeMs"] * MILLISECOND
+    if "ttlMs" in fields:
+        options["ttl"] = fields["ttlMs"] / 1_000
     if fields.get("isDeletion"):
         return NewRecord.tombstone(fields.get("key", ""), **options)
     value: Any = fields.get("value")
@@ -175,6 +178,9 @@ def from_record(record: Record | None) -> Json | None:
         "value": record.text(),
         "headers": {name: value.decode() for name, value in record.headers.items()},
         "isDeletion": record.is_deletion,
+        "isExpiry": record.is_expiry,
+        "ttlMs": None if record.ttl is None else record.ttl // MILLISECOND,
+        "expiresAfterMs": record.expiry_time and (record.expiry_time - record.time) // MILLISECOND,
         "id": record.id,
         "notBeforeMs": record.not_before and (record.not_before - EPOCH) // MILLISECOND,
         "clientTimeMs": record.client_time and (record.client_time - EPOCH) // MILLISECOND,

@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import uuid
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -119,3 +120,15 @@ def test_a_timeout_does_not_hide_a_limit(url: str, monkeypatch: pytest.MonkeyPat
             with pytest.raises(LogError) as caught:
                 call()
             assert (caught.value.reason, caught.value.may_be_done) == ("RATE_LIMITED", True)
+
+
+def test_the_ttl_of_a_call_overrides_that_of_a_copy(topic: Topic) -> None:
+    topic.append("a", key="k", ttl=timedelta(hours=1))
+    (read,) = topic.read()
+    assert read.expiry_time == read.time + timedelta(hours=1)
+    topic.submit(read, ttl=7_200).result()
+    topic.append(topic.record(read).replace(value="b"))
+    topic.append(read, ttl=0)
+    assert [record.ttl for record in topic.read()] == [timedelta(hours=n) for n in (1, 2, 1, 0)]
+    with pytest.raises(TypeError, match="ttl"):
+        topic.append(topic.record("a", key="k"), ttl=1)

@@ -1,12 +1,18 @@
 // Generated from src/client-core/consumed-record.ts by "npm run generate -- code". Do not edit.
 import { concat, EMPTY_BYTES } from "../base/bytes.js";
-import { FieldCursor, int64At } from "./wire.js";
+import { contentsOf, decodeDuration, FieldCursor, int64At, numberIn } from "./wire.js";
 const MAIN_TAGS = [
     /* RECORD_KEY_TAG */ 0x0a,
     /* RECORD_VALUE_TAG */ 0x12,
     /* RECORD_HEADERS_TAG */ 0x1a,
     /* RECORD_DELETION_TAG */ 0x28,
 ];
+const TTL_TAG = /* RECORD_TTL_NUMBER */ 1701 * 8 + 2;
+const DELETION_CAUSE_TAG = /* RECORD_DELETION_CAUSE_NUMBER */ 1702 * 8;
+/** `DeletionCause.EXPIRY`. The library does not load the generated messages. */
+const EXPIRY = 2;
+/** The other fields that the functions of this file decode. */
+export const DECODED_TAGS = [/* RECORD_CLIENT_TIME_UNIX_US_TAG */ 0x20, TTL_TAG, DELETION_CAUSE_TAG];
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 /**
  * One record as it came, its parts as places in `bytes`. One object is filled
@@ -102,13 +108,13 @@ export class ConsumedRecord {
     }
     /**
      * The encoded fields besides key, value, headers and deletion: the client time, and those of newer versions.
-     * @param omittedTag is left out too
+     * @param omittedTags are left out too
      */
-    otherFields(omittedTag) {
+    otherFields(omittedTags) {
         const parts = [];
         const cursor = this.#recordCursor();
         for (let start = this.#recordStart; cursor.next(); start = cursor.end) {
-            if (!MAIN_TAGS.includes(cursor.tag) && cursor.tag !== omittedTag)
+            if (!MAIN_TAGS.includes(cursor.tag) && !omittedTags?.includes(cursor.tag))
                 parts.push(this.bytes.subarray(start, cursor.end));
         }
         return parts.length === 0 ? EMPTY_BYTES : concat(parts);
@@ -131,6 +137,15 @@ export function clientTimeUsOf(record) {
         if (cursor.tag === /* RECORD_CLIENT_TIME_UNIX_US_TAG */ 0x20)
             found = int64At(fields, cursor);
     return found;
+}
+/** See `Record.ttl` in record.proto. @param fields the record's other fields, if the caller has them */
+export function ttlMsOf(record, fields = record.otherFields()) {
+    const duration = fields.length === 0 ? undefined : contentsOf(fields, TTL_TAG).at(-1);
+    return duration && decodeDuration(duration);
+}
+/** Whether the record is the tombstone of a key that has expired. */
+export function isExpiry(record) {
+    return numberIn(record.otherFields(), DELETION_CAUSE_TAG) === EXPIRY;
 }
 function decodeHeader(bytes, field) {
     const cursor = new FieldCursor();

@@ -1,5 +1,6 @@
 // Generated from src/client-core/records.ts by "npm run generate -- code". Do not edit.
 import { ByteWriter, varintSize, writeVarint } from "../base/bytes.js";
+import { encodeDuration } from "./wire.js";
 /** Used again and again: their memory costs more than all that is written. */
 const [BEFORE, AFTER] = [new ByteWriter(), new ByteWriter()];
 /** Encodes the fields of a record that come before and after its value. */
@@ -16,12 +17,22 @@ export function encodeFrame(meta) {
         after.u8(/* RECORD_DELETION_TAG */ 0x28).u8(1);
     if (meta.erases !== undefined)
         after.raw(encodeErases(meta.erases));
+    if (meta.ttlMs !== undefined)
+        after.raw(encodeTtl(meta.ttlMs));
     return { before: before.finish(), after: after.finish() };
 }
 export function encodeErases(erases) {
     return new ByteWriter()
         .varint(/* RECORD_ERASES_NUMBER */ 1700 * 8)
         .u8(Number(erases))
+        .finish();
+}
+/** The longest time to live: 100,000 days. */
+export const TTL_MS_MAX = 8_640_000_000_000;
+export function encodeTtl(ttlMs) {
+    return new ByteWriter(32)
+        .varint(/* RECORD_TTL_NUMBER */ 1701 * 8 + 2)
+        .sized(encodeDuration(ttlMs))
         .finish();
 }
 function encodeHeader(header) {

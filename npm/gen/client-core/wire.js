@@ -104,6 +104,11 @@ export function encodeDuration(ms) {
     const writer = new ByteWriter().u8(/* DURATION_SECONDS_TAG */ 0x08).varint(seconds);
     return writer.u8(/* DURATION_NANOS_TAG */ 0x10).varint(nanos).finish();
 }
+/** The milliseconds of a google.protobuf.Duration of 0 or more, rounded up. */
+export function decodeDuration(message) {
+    const nanos = numberIn(message, /* DURATION_NANOS_TAG */ 0x10);
+    return numberIn(message, /* DURATION_SECONDS_TAG */ 0x08) * 1_000 + Math.ceil(nanos / 1_000_000);
+}
 /** Returns the integer field with this tag, or 0 if the message has none. */
 export function numberIn(message, tag) {
     return optionalNumberIn(message, tag) ?? 0;

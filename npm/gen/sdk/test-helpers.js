@@ -6,8 +6,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { BOOLEAN, having, NUMBER, SIGNAL, STRING } from "../base/option-names.js";
 import { randomId } from "../client-core/random.js";
-import { contentsOf, numberIn } from "../client-core/wire.js";
+import { contentsOf, decodeDuration, numberIn } from "../client-core/wire.js";
 import { startProgram } from "../platform/start-program.js";
+import { ttlOf } from "./append/record-options.js";
 import { toRetryDelayMs } from "./groups/attempts.js";
 import { checkKnown } from "./input.js";
 import { checkExpected, readsOfGiven } from "./transactions/given-records.js";
@@ -83,15 +84,17 @@ export async function testJob(given, options = {}) {
     const { schema, attempt = 1, isLastAttempt, idempotencyKey = randomId() } = options;
     const parts = partsOf(given, schema !== undefined);
     const copy = (content) => Uint8Array.from(bytesOf(content));
+    const [time, ttl] = [new Date(), ttlOf(parts)];
     const record = {
         offset: 0,
-        time: new Date(),
+        time,
         key: copy(parts.key),
         value: copy(parts.value),
         headers: Object.fromEntries(parts.headers.map(([name, value]) => [name, copy(value)])),
         isDeletion: parts.isDeletion,
         clientTime: given.clientTime,
         notBefore: parts.options?.notBefore,
+        ...(ttl !== undefined && { ttl, expiryTime: ttl ? new Date(+time + ttl) : undefined }),
         text: () => new TextDecoder("utf-8", { ignoreBOM: true }).decode(record.value),
         json: () => JSON.parse(record.text()),
     };
@@ -141,9 +144,7 @@ function withOptions(record, options, now) {
         Object.defineProperty(record, "id", { value: new TextDecoder().decode(id) });
     const [delay] = contentsOf(options, /* RECORD_OPTIONS_DELAY_TAG */ 0x1a);
     const dueMs = delay
-        ? now.getTime() +
-            numberIn(delay, /* DURATION_SECONDS_TAG */ 0x08) * 1_000 +
-            numberIn(delay, /* DURATION_NANOS_TAG */ 0x10) / 1_000_000
+        ? now.getTime() + decodeDuration(delay)
         : numberIn(options, /* RECORD_OPTIONS_NOT_BEFORE_UNIX_US_TAG */ 0x20) / 1_000;
     return dueMs > 0 ? Object.assign(record, { notBefore: new Date(dueMs) }) : record;
 }

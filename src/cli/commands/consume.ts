@@ -2,7 +2,7 @@ import { UsageError } from "../../base/command-errors.ts";
 import { type Cursor, parseCursor } from "../../base/cursor.ts";
 import { choice } from "../../base/setting-types.ts";
 import { printDuration } from "../../base/units.ts";
-import { ConsumedRecord } from "../../client-core/consumed-record.ts";
+import { ConsumedRecord, isExpiry } from "../../client-core/consumed-record.ts";
 import { KeyOrder } from "../../gen/proglog/v1/log_service_pb.ts";
 import { COUNT, type CommandInput, flag } from "../command.ts";
 import { CursorFile } from "../consume/cursor-file.ts";
@@ -32,6 +32,7 @@ import {
   type DecodedParts,
   PATTERN_HELP,
   parseFormat,
+  printExpiryTime,
   type RecordFormat,
   type RecordPlace,
   showMessage,
@@ -102,7 +103,7 @@ export const consumeCommand = serverCommand({
   details: [
     `A pattern can contain these placeholders: ${PATTERN_HELP.join("; ")}. It can also contain the escapes \\n \\t \\r \\0 \\\\. No line feed is added, so end the pattern with \\n.`,
     "On a terminal, control characters in records are escaped, for example as `\\u001b`. Pipes and files receive the bytes unchanged.",
-    "The json format has the fields partition (only for a partitioned topic), offset, time (the append time in RFC 3339), key, value, headers, clientTimeUnixUs, and for a tombstone, deletion and erases (whether a copy of it erases its key). Data that is not valid UTF-8 is printed in keyBase64 and valueBase64. `produce --input json` reads this format.",
+    "The json format has the fields partition (only for a partitioned topic), offset, time (the append time in RFC 3339), key, value, headers, clientTimeUnixUs, ttl and expiryTime, and for a tombstone, deletion, erases (whether a copy of it erases its key) and expired. Data that is not valid UTF-8 is printed in keyBase64 and valueBase64. `produce --input json` reads this format.",
     DECODING_HELP,
     "TIME is an RFC 3339 timestamp, a date in UTC, a Unix time in seconds, milliseconds or microseconds, or a relative time such as @-1h30m. A timestamp needs a time zone, such as Z, unless the local one is UTC. The @ is optional for dates and relative times.",
     "With --follow, or with several servers, the command reconnects after a lost connection, reports this on standard error, and resumes where it stopped.",
@@ -332,7 +333,7 @@ export const latestCommand = serverCommand({
   details: [
     "Nothing is printed for a key that has no record. Standard error reports the offset of the snapshot and the number of such keys.",
     "The keys of one partition come from one consistent snapshot, and different partitions are read at different moments. If the topic is partitioned by client, --key prints the newest record of all partitions.",
-    "The latest record of a deleted key is its tombstone, until compaction removes it. A tombstone is printed with an empty value, and standard error reports that the key is deleted.",
+    "The latest record of a deleted key is its tombstone, until compaction removes it. A tombstone is printed with an empty value, and standard error reports that the key is deleted or has expired. It also reports when a key will expire.",
     "--key-prefix omits deleted keys. It reads a snapshot of each partition. If the topic is partitioned by client, a key that several partitions have may be listed again with an older record, except with --order key. With a --format pattern that has neither %v nor %V, the server sends no values.",
   ],
   async call(server, input, context) {
@@ -378,7 +379,7 @@ export const latestCommand = serverCommand({
     let where = "";
     let topicId = 0n;
     let missing = 0;
-    const deletions: string[] = [];
+    const notices: string[] = [];
     for (let at = 0; at < keys.length;) {
       const request = { topic, topicId, keys: keys.slice(at, at + KEYS_MAX), ...asOf };
       const answer = await server.log.getLatest(request);
@@ -394,17 +395,14 @@ export const latestCommand = serverCommand({
           showMessage(record, result.record);
           const place = { partition: result.record.partition ?? partition };
           format(record, context.stdout, place, await decoding?.decode(record));
-          if (record.isDeletion()) {
-            deletions.push(
-              `Key ${printKey(record.key)} is deleted: offset ${record.offset} is a tombstone`,
-            );
-          }
+          const state = describeEnd(record);
+          if (state !== undefined) notices.push(`Key ${printKey(record.key)} ${state}`);
         }
       }
       at += answer.results.length;
       await context.stdout.flush();
     }
-    for (const deletion of deletions) context.say(deletion);
+    for (const notice of notices) context.say(notice);
     const without =
       missing === 0 ? "" : `; no record for ${missing} of ${plural(keys.length, "key")}`;
     const source = asOf ? `As of offset ${asOf.readOffset}${where}` : "Read from several snapshots";
@@ -412,3 +410,11 @@ export const latestCommand = serverCommand({
     decoding?.finish();
   },
 });
+
+/** How the key of a latest record has ended or will end, if it does. */
+function describeEnd(record: ConsumedRecord): string | undefined {
+  if (record.isDeletion())
+    return `${isExpiry(record) ? "has expired" : "is deleted"}: offset ${record.offset} is a tombstone`;
+  const time = printExpiryTime(record);
+  return time && `expires at ${time}`;
+}

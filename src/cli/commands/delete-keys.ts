@@ -34,17 +34,14 @@ export const deleteKeysCommand = serverCommand({
     flag("--key-base64 BASE64", "Like --key, for a binary key encoded in base64."),
     flag("--key-prefix TEXT", "Delete all keys that begin with this text."),
     BINARY_PREFIX_FLAG,
-    flag(
-      "--erase",
-      "Erase the records of the topic's deleted keys now, and wait until every replica has finished with these keys. Otherwise that happens within compaction-max-lag.",
-    ),
+    flag("--erase", "Wait until no replica has the records of these keys in any file."),
     flag("--dry-run", "Count the keys and their unfinished jobs, and delete nothing."),
     YES_FLAG,
     OUTPUT_FLAG,
   ],
   details: [
-    "The server appends a tombstone for each key in every partition that has it, and cancels the keys' unfinished jobs in all consumer groups. Stop the appends to these keys first. If the command fails, run it again.",
-    "It needs the permission delete on the keys. --erase needs delete on the whole topic.",
+    "The server appends a tombstone for each key in every partition that has it, cancels the keys' unfinished jobs in all consumer groups, and begins to erase their records at once. Stop the appends to these keys first. If the command fails, run it again.",
+    "It needs the permission delete on the keys.",
   ],
   async call(server, input, context) {
     const topic = input.argument("TOPIC");

@@ -5,7 +5,7 @@ import { duration, integer, size } from "../../base/setting-types.ts";
 import { KIB, MIB, printSize } from "../../base/units.ts";
 import type { Failure } from "../../client-core/failure.ts";
 import type { UnchangedKeys } from "../../client-core/produce-request.ts";
-import { encodedBytes } from "../../client-core/records.ts";
+import { encodedBytes, TTL_MS_MAX } from "../../client-core/records.ts";
 import { RECORD_ID_LENGTH_MAX } from "../../topics/definitions/names.ts";
 import { clientTimeBytesOf } from "../../topics/records/record.ts";
 import { RETRY_MS, WriteError } from "../client/pipelined-writer.ts";
@@ -33,6 +33,7 @@ const BATCH_RECORDS_MAX = 10_000;
 const BATCH_BYTES = size({ min: KIB, max: 64 * MIB });
 const BATCH_BYTES_MAX = 256 * KIB;
 const DELAY = duration({ min: 0, max: TOPIC_SETTINGS.maxDelayMs.max });
+const TTL = duration({ min: 0, max: TTL_MS_MAX });
 
 export const produceCommand = serverCommand({
   words: ["produce"],
@@ -51,6 +52,8 @@ export const produceCommand = serverCommand({
       "Append the records that `kcat -C -e -J` has printed.",
     "proglog produce orders --key order-17 --delete":
       "Delete a key with a tombstone, which erases its records.",
+    "proglog produce codes --key 4711 -m ann --ttl 10m":
+      "Append a record whose key expires in ten minutes.",
     "proglog produce jobs -m 'send invoice' --id invoice-17":
       "Append a record once, however often the command runs.",
     "proglog produce jobs -m 'send reminder' --delay 10m":
@@ -76,6 +79,10 @@ export const produceCommand = serverCommand({
       "Append all records to this partition. By default, a record's key selects its partition.",
     ),
     flag("--delete", "Append a tombstone for --key instead of reading FILE or standard input."),
+    flag(
+      "--ttl DURATION",
+      "Let each key expire this long after its record, unless it gets another one. 0 means never. The default is the topic's key-ttl.",
+    ),
     flag("-H, --header NAME=VALUE", "Header to set on every record.", { isRepeatable: true }),
     flag(
       "--id TEXT",
@@ -126,9 +133,9 @@ export const produceCommand = serverCommand({
     "Compressed input (gzip, zstd, xz, bzip2, lz4, zip and others) is rejected, so decompress it first, for example with zcat. Without --input, the command also rejects JSON that spans several lines, and CSV, which it recognizes by the extension .csv or .tsv, by a header above figures, or by a quoted field that spans lines.",
     "FILE is checked completely before anything is appended, including the sizes of its records. Standard input is appended up to the first invalid line.",
     "--key-separator can read the output of `consume --format '%k\\t%v\\n'`, and tab-separated text from a spreadsheet. Blank lines are skipped. Quotes are kept as part of keys and values, so use --input csv for quoted fields.",
-    "A tombstone deletes its key, and erases the earlier records of that key unless the topic has erase-deleted-keys off. A null value from kcat, and a copied tombstone, do so only with erase-deleted-keys on.",
+    "A tombstone deletes its key, and erases the earlier records of that key unless the topic has erase-deleted-keys off. A null value from kcat, and a copied tombstone, do so only with erase-deleted-keys on. A tombstone cannot be delayed: to delete a key later, use --ttl, which also needs the permission delete.",
     "A key longer than 1,024 bytes is stored, but `consume --key` and `latest` cannot look it up.",
-    "With --input json, each line has the form that `consume --format json` prints. Its fields are key, value, headers (an array of objects with name, value, and isNull for the null value of a Kafka producer), clientTimeUnixUs, deletion (true for a tombstone), erases (with any value, or with an offset, a tombstone is a copy, which keeps the history of its key), and id (see --id). Use keyBase64 and valueBase64 for binary data. A null key means that the record has no key. Blank lines and the fields partition, offset and time are ignored; any other field is an error.",
+    "With --input json, each line has the form that `consume --format json` prints. Its fields are key, value, headers (an array of objects with name, value, and isNull for the null value of a Kafka producer), clientTimeUnixUs, deletion (true for a tombstone), erases (with any value, or with an offset, a tombstone is a copy, which keeps the history of its key), ttl (see --ttl; it starts again in a copy), and id (see --id). Use keyBase64 and valueBase64 for binary data. A null key means that the record has no key. Blank lines and the fields partition, offset, time, expiryTime and expired are ignored; any other field is an error.",
     "With --input ndjson, each line must be valid JSON other than an array of objects, and becomes a value without being reformatted. The field that --key-field names must exist in every line. If it is null or empty, the record has no key.",
     `With --input csv, each row becomes a JSON object that maps the names of the columns to the cells. All cells remain strings. A key is taken without surrounding spaces, and an empty cell means no key. The separator and the header are detected in the first ${SAMPLE_LINES} lines, and the command waits for those. The header is the first row that has several cells. If a later row has more cells and names the key column, that row is the header instead. Titles above it and repeated headers are skipped with a notice. A row with missing or additional cells is an error.`,
     "--input tsv is the same with tabs as separators, and with quotes and backslashes as ordinary characters. In CSV, two stray quotes can join several rows into one. Unless you specify --quoting, a row that may have been joined causes a warning.",
@@ -209,6 +216,12 @@ function readFlags(input: CommandInput) {
     throw new UsageError(`Cannot use --id: expected 1 to ${RECORD_ID_LENGTH_MAX} characters`);
   }
   const key = toBytes(input.value("key") ?? "", "--key");
+  const newParser = readParser(input);
+  const ttlMs = input.read("ttl", TTL);
+  if (ttlMs !== undefined && isDeletion)
+    throw new UsageError("Cannot use --ttl with --delete: a tombstone deletes its key at once");
+  if (ttlMs !== undefined && key.length === 0 && !(isJson || newParser || keySeparator))
+    throw new UsageError("Cannot use --ttl without a key: add --key or --key-separator");
   const isStdin = messages.length === 0 && (path ?? "-") === "-";
   return {
     ...readPartition(input, input.argument("TOPIC")),
@@ -221,7 +234,7 @@ function readFlags(input: CommandInput) {
     hasFormat: input.has("input"),
     isJson,
     isDeletion,
-    newParser: readParser(input),
+    newParser,
     encoding: readEncoding(input),
     hasKeyField: input.has("key-field") || input.has("key-column"),
     keySeparator: keySeparator === undefined ? undefined : toBytes(keySeparator, "--key-separator"),
@@ -236,6 +249,7 @@ function readFlags(input: CommandInput) {
     unchanged,
     id,
     due: readDue(input),
+    ttlMs,
     headers,
   };
 }

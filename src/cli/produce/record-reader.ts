@@ -1,4 +1,9 @@
-import { encodeFrame, type RecordFrame, type RecordHeader } from "../../client-core/records.ts";
+import {
+  encodeFrame,
+  type RecordFrame,
+  type RecordHeader,
+  type RecordMeta,
+} from "../../client-core/records.ts";
 import { idOfRecord } from "../../topics/definitions/names.ts";
 import { parseJsonRecord } from "../record-formats.ts";
 import { countRecords } from "../results.ts";
@@ -35,6 +40,7 @@ export interface ReaderFlags {
   readonly isDeletion: boolean;
   readonly id: string | undefined;
   readonly due: OptionFields["due"];
+  readonly ttlMs: number | undefined;
 }
 
 export interface RecordSink {
@@ -66,11 +72,11 @@ export class RecordReader {
 
   /** @param source the name of the input */
   constructor(flags: ReaderFlags, source: string, sink: RecordSink) {
-    const { key, headers, isDeletion, newParser } = flags;
+    const { key, headers, isDeletion, newParser, ttlMs } = flags;
     this.#flags = flags;
     this.#source = source;
     this.#sink = sink;
-    this.#frame = encodeFrame({ key, headers, isDeletion });
+    this.#frame = encodeFrame({ key, headers, isDeletion, ttlMs });
     this.hasTombstone = isDeletion;
     const isRaw = flags.hasFormat && !flags.isJson && flags.keySeparator === undefined;
     this.#dropsMarks = !isRaw && flags.messages.length === 0;
@@ -140,7 +146,16 @@ export class RecordReader {
     }
     const key = line.subarray(0, keyEnd);
     const valueStart = keyEnd + keySeparator.length;
-    return this.#add(encodeFrame({ key, headers }), key, line, valueStart, line.length);
+    return this.#add(this.#frameOf({ key, headers }), key, line, valueStart, line.length);
+  }
+
+  /** `--ttl` applies to the records that are no tombstones, and have no time to live of their own. */
+  #frameOf(meta: RecordMeta): RecordFrame {
+    const ttlMs = meta.ttlMs ?? (meta.isDeletion ? undefined : this.#flags.ttlMs);
+    if (ttlMs === undefined) return encodeFrame(meta);
+    if (meta.isDeletion) throw new LineError("a tombstone cannot have a time to live");
+    if (meta.key.length === 0) throw new LineError("it has a time to live, but no key");
+    return encodeFrame({ ...meta, ttlMs });
   }
 
   #skipLine(): undefined {
@@ -152,7 +167,7 @@ export class RecordReader {
     if (this.#flags.hasKeyField && key.length === 0) this.#keylessCount += 1;
     if (record.isDeletion) this.hasTombstone = true;
     const own = record.headers && this.#copied.split(record.headers);
-    const frame = encodeFrame({ ...record, key, headers: own?.headers ?? this.#flags.headers });
+    const frame = this.#frameOf({ ...record, key, headers: own?.headers ?? this.#flags.headers });
     const ownId = this.#deletesWritten(record, key) ? (id ?? "") : id;
     const options = ownId === undefined ? own?.options : { ...own?.options, id: ownId };
     return this.#add(frame, key, value, 0, value.length, options);

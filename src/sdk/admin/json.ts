@@ -100,6 +100,7 @@ export const TOPIC_FIELDS: Fields<TopicSettings> = {
   keyIndex: [KEY_INDEX],
   prefixDelimiter: [CHARACTER],
   eraseDeletedKeys: [FLAG_OR_AUTO],
+  keyTtl: [DURATION],
   maxDelay: [DURATION],
   partitions: [COUNT],
   partitioning: [PARTITIONING],

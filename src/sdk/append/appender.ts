@@ -124,10 +124,11 @@ export class Appender {
     if (!this.#draining.has(queue)) this.#draining.set(queue, this.#drain(queue));
   }
 
-  async #check(one: Waiting, ...checked: Parameters<typeof check>): Promise<void> {
+  async #check(...checked: Parameters<typeof check>): Promise<void> {
+    const [one] = checked;
     try {
       this.#extras ??= await import("./extras.ts");
-      one.options = await this.#extras.check(...checked);
+      await this.#extras.check(...checked);
     } catch (error) {
       one.isDropped = true;
       one.reject(error);

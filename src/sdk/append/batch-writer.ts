@@ -14,7 +14,7 @@ import {
 } from "../../gen/fields.ts";
 import type { AnyRecord } from "../types.ts";
 import { NULL_VALUE, partsOf, type RecordParts, toContent } from "../values/values.ts";
-import { encodeOptions } from "./record-options.ts";
+import { encodeOptions, withTtl } from "./record-options.ts";
 
 const UTF8 = new TextEncoder();
 /** Of a character of a string. */
@@ -53,7 +53,7 @@ export class BatchWriter {
       else {
         const parts = partsOf(record);
         options = encodeOptions(parts.options);
-        this.#writeFields(parts);
+        this.#writeFields(withTtl(parts));
       }
       this.#end(start);
     } catch (thrown) {

@@ -1,6 +1,7 @@
-/** The IDs and due times of records in a request, and the duplicates in its response. */
-import { ByteWriter } from "../../base/bytes.ts";
+/** The IDs, due times and times to live of records in a request, and the duplicates in its response. */
+import { ByteWriter, concat } from "../../base/bytes.ts";
 import { writeOptions } from "../../client-core/produce-request.ts";
+import { encodeTtl, TTL_MS_MAX } from "../../client-core/records.ts";
 import { encodeDuration, FieldCursor, numberIn } from "../../client-core/wire.ts";
 import {
   DUPLICATE_RECORD_INDEX_TAG,
@@ -12,6 +13,7 @@ import {
 } from "../../gen/fields.ts";
 import { invalid, toMs, toName } from "../input.ts";
 import type { Appended, AppendedAll, RecordOptions } from "../types.ts";
+import type { RecordParts } from "../values/values.ts";
 import type { AppendedBatch } from "./batch-sender.ts";
 
 const ID_LENGTH_MAX = 256;
@@ -49,7 +51,25 @@ export function encodeOptions(own?: RecordOptions, given?: RecordOptions): Uint8
   if (notBefore !== undefined) {
     writer.u8(RECORD_OPTIONS_NOT_BEFORE_UNIX_US_TAG).varint(toNotBeforeUs(notBefore));
   }
-  return writer.finish();
+  return writer.size === 0 ? undefined : writer.finish();
+}
+
+/** @param given the options of the call, which take precedence @throws {TypeError} */
+export function ttlOf(parts: RecordParts, given?: RecordOptions): number | undefined {
+  const ttl = given?.ttl === undefined ? parts.options?.ttl : given.ttl;
+  if (ttl === undefined) return undefined;
+  if (parts.isDeletion || parts.key.length === 0)
+    throw new TypeError("Cannot use a ttl for a tombstone or a record without a key");
+  const ttlMs = Math.ceil(toMs(ttl, "ttl"));
+  if (ttlMs > TTL_MS_MAX) throw invalid(ttl, "ttl", "at most 100,000 days, or 0 for never");
+  return ttlMs;
+}
+
+/** Adds the time to live to the encoded fields: unlike the other options, it is a part of the record. @throws {TypeError} */
+export function withTtl(parts: RecordParts, given?: RecordOptions): RecordParts {
+  const ttlMs = ttlOf(parts, given);
+  if (ttlMs === undefined) return parts;
+  return { ...parts, otherFields: concat([parts.otherFields, encodeTtl(ttlMs)]) };
 }
 
 /** @throws {TypeError} */

@@ -4,6 +4,8 @@ import type { BatchSender } from "./batch-sender.ts";
 
 /** A record whose caller waits. */
 export interface Waiting extends RoutedRecord {
+  /** A time to live is added when the options are checked. */
+  bytes: Uint8Array;
   resolve(appended: Appended): void;
   reject(error: unknown): void;
   /** Set if the record has options or a schema. It resolves when they have been checked, and never rejects. */

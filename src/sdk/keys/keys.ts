@@ -8,6 +8,7 @@ import {
   NOTHING_APPENDED,
   optionFields,
   withBatch,
+  withTtl,
 } from "../append/record-options.ts";
 import type { LogError } from "../log-error.ts";
 import { partitionRequired } from "../partition-errors.ts";
@@ -95,7 +96,7 @@ async function decideAndAppend(
     signal.throwIfAborted();
     if (valid.length === 0) return { ...NOTHING_APPENDED };
     const encoded = valid.map((record) => {
-      const parts = partsOf(record);
+      const parts = withTtl(partsOf(record));
       return { bytes: encodeParts(parts), options: encodeOptions(parts.options) };
     });
     const batch = concat([...encoded.map(({ bytes }) => bytes), optionFields(encoded)]);

@@ -3,7 +3,7 @@ import { concat } from "../../base/bytes.ts";
 import { formatCursor } from "../../base/cursor.ts";
 import { layoutOf, type PartitionLayout } from "../../client-core/partition-layout.ts";
 import { BatchSender } from "../append/batch-sender.ts";
-import { encodeOptions, optionFields } from "../append/record-options.ts";
+import { encodeOptions, optionFields, withTtl } from "../append/record-options.ts";
 import type { Connected } from "../connected.ts";
 import { LogError } from "../log-error.ts";
 import { report } from "../logging.ts";
@@ -34,7 +34,7 @@ const REPLACED: readonly unknown[] = ["TOPIC_REPLACED", "TOPIC_NOT_FOUND", "WRON
 
 /** @throws {TypeError} for what cannot be stored in full, or has no key */
 export function toKept(topic: string, record: AnyRecord, given?: RecordOptions): KeptRecord {
-  const parts = partsOf(record);
+  const parts = withTtl(partsOf(record), given);
   const options = encodeOptions(parts.options, given && optionsOf(given));
   if (parts.key.length === 0)
     throw new TypeError("Cannot add the record to the outbox: it must have a key");

@@ -3,7 +3,7 @@ import { partitionName, topicOfName } from "../../base/partitions.ts";
 import { waitFor } from "../../base/wait.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import { CONSUMED_RECORD_RECORD_TAG } from "../../gen/fields.ts";
-import { encodeOptions, NOTHING_APPENDED } from "../append/record-options.ts";
+import { encodeOptions, NOTHING_APPENDED, withTtl } from "../append/record-options.ts";
 import { toKey } from "../arguments.ts";
 import { checkKnown, invalid, toCount } from "../input.ts";
 import { ConflictTimeout } from "../keys/conflict-timeout.ts";
@@ -91,7 +91,7 @@ export class Staging implements Transaction {
     const result = { offset: undefined, partition: undefined, isDuplicate: undefined };
     const output: StagedOutput = { topic, name, key: "", bytes: EMPTY_BYTES, result };
     const encode = (one: AnyRecord) => {
-      const parts = partsOf(one, schema !== undefined);
+      const parts = withTtl(partsOf(one, schema !== undefined), given);
       output.options = encodeOptions(parts.options, given);
       output.key = bytesOf(parts.key).join();
       output.isDeletion = parts.isDeletion;

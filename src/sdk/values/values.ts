@@ -1,6 +1,12 @@
 import { ByteWriter, concat, EMPTY_BYTES, encodeText } from "../../base/bytes.ts";
 import { type Names, suggestion, wrongKind } from "../../base/option-names.ts";
-import { type ConsumedRecord, clientTimeUsOf } from "../../client-core/consumed-record.ts";
+import {
+  type ConsumedRecord,
+  clientTimeUsOf,
+  DECODED_TAGS,
+  isExpiry,
+  ttlMsOf,
+} from "../../client-core/consumed-record.ts";
 import type { RecordHeader } from "../../client-core/records.ts";
 import { encodeClientTime, encodeErases } from "../../client-core/records.ts";
 import {
@@ -8,7 +14,6 @@ import {
   HEADER_NAME_TAG,
   HEADER_VALUE_TAG,
   PRODUCE_REQUEST_RECORDS_TAG,
-  RECORD_CLIENT_TIME_UNIX_US_TAG,
   RECORD_DELETION_TAG,
   RECORD_HEADERS_TAG,
   RECORD_KEY_TAG,
@@ -59,7 +64,7 @@ export const REMAINDER = Symbol.for("proglog.remainder");
 /** The value of a header to which a Kafka producer gave null. It is empty, and is appended as null again. */
 export const NULL_VALUE = new Uint8Array(0);
 
-export const RECORD_OPTIONS: Names<RecordOptions> = { id: 1, delay: 1, notBefore: 1 };
+export const RECORD_OPTIONS: Names<RecordOptions> = { id: 1, delay: 1, notBefore: 1, ttl: 1 };
 
 export const RECORD_ADVICE = "Use { key, value, headers }";
 
@@ -79,6 +84,8 @@ const READ_PROPERTIES: Names<LogRecord> = {
   text: 1,
   json: 1,
   writer: 1,
+  expiryTime: 1,
+  isExpiry: 1,
   originalOffset: 1,
   partition: 1,
   cursor: 1,
@@ -179,9 +186,10 @@ function dateOf(timeUs: bigint): Date {
 }
 
 /** @returns undefined if `source` has none of the options */
-export function optionsOf({ id, delay, notBefore }: RecordOptions): RecordOptions | undefined {
-  const isPlain = id === undefined && delay === undefined && notBefore === undefined;
-  return isPlain ? undefined : { id, delay, notBefore };
+export function optionsOf({ id, delay, notBefore, ttl }: RecordOptions): RecordOptions | undefined {
+  const isPlain =
+    id === undefined && delay === undefined && notBefore === undefined && ttl === undefined;
+  return isPlain ? undefined : { id, delay, notBefore, ttl };
 }
 
 /**
@@ -273,6 +281,9 @@ export class Received implements LogRecord {
   declare readonly clientTime?: Date;
   declare readonly partition?: number;
   declare readonly notBefore?: Date;
+  declare readonly ttl?: number;
+  declare readonly expiryTime?: Date;
+  declare readonly isExpiry?: true;
   declare readonly writer?: string;
   declare readonly originalOffset?: number;
   readonly #id: string | undefined;
@@ -291,10 +302,15 @@ export class Received implements LogRecord {
     this.value = record.value as Bytes;
     this.isDeletion = record.isDeletion();
     let otherFields = record.otherFields();
-    const clientTimeUs = otherFields.length > 0 ? clientTimeUsOf(record) : undefined;
-    if (clientTimeUs !== undefined) {
-      this.clientTime = dateOf(clientTimeUs);
-      otherFields = record.otherFields(RECORD_CLIENT_TIME_UNIX_US_TAG);
+    let clientTimeUs: bigint | undefined;
+    if (otherFields.length > 0) {
+      clientTimeUs = clientTimeUsOf(record);
+      if (clientTimeUs !== undefined) this.clientTime = dateOf(clientTimeUs);
+      const ttl = ttlMsOf(record, otherFields);
+      if (ttl !== undefined) this.ttl = ttl;
+      if (ttl) this.expiryTime = new Date(+this.time + ttl);
+      if (this.isDeletion && isExpiry(record)) this.isExpiry = true;
+      otherFields = record.otherFields(DECODED_TAGS);
     }
     // Without the field, a copy would count as a new deletion, and erase a history that this tombstone has kept.
     if (this.isDeletion && record.erases() === undefined)

@@ -67,7 +67,7 @@ test(
 );
 
 test("the Go library passes gofmt", OPTIONS, async () => {
-  const { code, stdout } = await runCommand(["-l", MODULE_DIR, "examples/shop/go"], {
+  const { code, stdout } = await runCommand(["-l", MODULE_DIR, "examples"], {
     command: "gofmt",
   });
   assert.deepEqual([code, String(stdout)], [0, ""]);

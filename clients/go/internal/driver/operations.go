@@ -15,6 +15,7 @@ type newRecord struct {
 	Value, Key, ID            string
 	Headers                   [][2]string
 	DelayMs                   int64
+	TTLMs                     *int64
 	NotBeforeMs, ClientTimeMs *int64
 	IsDeletion                bool
 	Size                      int
@@ -23,6 +24,7 @@ type newRecord struct {
 type settings struct {
 	Partitions, MaxRecordBytes, MaxAttempts *int
 	RetentionAgeMs, LeaseMs, RetryDelayMs   *int64
+	KeyTTLMs                                *int64
 	Partitioning                            string
 	PrefixDelimiter                         *string
 	Compaction, EraseDeletedKeys            *bool
@@ -39,6 +41,11 @@ func (n newRecord) record() proglog.Record {
 	value := n.Value + strings.Repeat(".", max(0, n.Size-len(n.Value)))
 	record := proglog.Record{
 		Key: []byte(n.Key), Value: []byte(value), ID: n.ID, Delay: *duration(&n.DelayMs), Tombstone: n.IsDeletion,
+	}
+	if n.TTLMs != nil {
+		if record.TTL = *duration(n.TTLMs); record.TTL == 0 {
+			record.TTL = proglog.Forever
+		}
 	}
 	if n.NotBeforeMs != nil {
 		record.NotBefore = time.UnixMilli(*n.NotBeforeMs)
@@ -101,11 +108,20 @@ func describeRecord(r *proglog.StoredRecord) object {
 	record := object{
 		"offset": r.Offset, "partition": r.Partition, "timeMs": r.Time.UnixMilli(),
 		"key": string(r.Key), "value": string(r.Value), "headers": headers, "isDeletion": r.Tombstone,
+		"isExpiry": r.Expired,
 	}
 	for name, text := range map[string]string{"id": r.ID, "writer": r.Writer, "cursor": r.Cursor()} {
 		if text != "" {
 			record[name] = text
 		}
+	}
+	if r.TTL == proglog.Forever {
+		record["ttlMs"] = 0
+	} else if r.TTL != 0 {
+		record["ttlMs"] = r.TTL.Milliseconds()
+	}
+	if !r.ExpiryTime().IsZero() {
+		record["expiresAfterMs"] = r.ExpiryTime().Sub(r.Time).Milliseconds()
 	}
 	if !r.NotBefore.IsZero() {
 		record["notBeforeMs"] = r.NotBefore.UnixMilli()
@@ -262,7 +278,7 @@ func (r *request) administer(ctx context.Context, topic *proglog.Topic) (_ objec
 	ofTopic := proglog.TopicSettings{
 		Partitions: s.Partitions, RetentionAge: duration(s.RetentionAgeMs),
 		MaxRecordBytes: s.MaxRecordBytes, Compaction: s.Compaction,
-		PrefixDelimiter: s.PrefixDelimiter, EraseDeletedKeys: s.EraseDeletedKeys,
+		PrefixDelimiter: s.PrefixDelimiter, EraseDeletedKeys: s.EraseDeletedKeys, KeyTTL: duration(s.KeyTTLMs),
 		Partitioning: map[string]proglog.Partitioning{
 			"key": proglog.PartitionByKey, "client": proglog.PartitionByClient,
 		}[s.Partitioning],
@@ -301,7 +317,7 @@ func (r *request) administer(ctx context.Context, topic *proglog.Topic) (_ objec
 		return object{
 			"retentionAgeMs": e.RetentionAge.Milliseconds(), "maxRecordBytes": e.MaxRecordBytes,
 			"compaction": e.Compaction, "partitions": len(info.Partitions),
-			"prefixDelimiter": e.PrefixDelimiter, "eraseDeletedKeys": erases,
+			"prefixDelimiter": e.PrefixDelimiter, "eraseDeletedKeys": erases, "keyTtlMs": e.KeyTTL.Milliseconds(),
 			"keyErasure": describeErasure(info.Partitions[0].Status),
 		}, nil
 	case "createGroupfail":

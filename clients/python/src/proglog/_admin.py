@@ -55,6 +55,7 @@ class TopicSettings(TypedDict, total=False):
     key_index: Literal["auto", "on", "off"] | None
     prefix_delimiter: str | None
     erase_deleted_keys: bool | Literal["auto"] | None
+    key_ttl: Duration | None
 
 
 class GroupSettings(TypedDict, total=False):

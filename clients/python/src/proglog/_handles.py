@@ -77,18 +77,19 @@ class TopicHandle[V = Any](Handle):
         delay: Duration | None = None,
         not_before: datetime | None = None,
         client_time: datetime | None = None,
+        ttl: Duration | None = None,
     ) -> NewRecord:
         """Build a record with a value of the topic's type, for `append_all` or `transact`."""
         data: Any = value
         codec = self._codec
         if codec is None:
-            return build_record(data, key, headers, id, delay, not_before, client_time)
+            return build_record(data, key, headers, id, delay, not_before, client_time, ttl)
         if isinstance(value, NewRecord):
             if value._accepted_by is not codec.token and not value._deletes_key:
                 codec.decode(value.value)
         elif not isinstance(value, Record):
             data = codec.encode(value)
-        record = build_record(data, key, headers, id, delay, not_before, client_time)
+        record = build_record(data, key, headers, id, delay, not_before, client_time, ttl)
         record._accepted_by = codec.token
         return record
 

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 
 from google.protobuf.unknown_fields import UnknownFieldSet
@@ -18,7 +18,7 @@ from ._arguments import (
     to_signed_micros,
 )
 from ._gen.log_service_pb2 import ProduceRequest, ProduceResponse
-from ._gen.record_pb2 import ConsumedRecord
+from ._gen.record_pb2 import DELETION_CAUSE_EXPIRY, ConsumedRecord
 from ._values import Codec
 
 type Headers = Mapping[str, Data] | Iterable[tuple[str, Data]]
@@ -32,6 +32,7 @@ _SERVER_HEADERS = frozenset(
     _RESERVED_PREFIX + name for name in ("id", "not-before", "original-offset", "writer")
 )
 _ID_LENGTH_MAX = 256
+_TTL_SECONDS_MIN = 0.001
 # Estimates of the memory that a header and the options of a record need besides their bytes.
 _HEADER_BYTES = 320
 _OPTIONS_BYTES = 512
@@ -50,6 +51,8 @@ class NewRecord:
         delay: Consumer groups receive the record only after this time. Reads return it at once.
         not_before: Like `delay`, but a point in time on the server's clock.
         client_time: When the event happened. It has no effect on order, retention or reads by time.
+        ttl: The key expires this long after the append, unless it gets another record before. 0
+            means never, and the default is the topic's `key_ttl`. It needs the permission `delete`.
     """
 
     __slots__ = ("_accepted_by", "_fields", "_id", "_key", "_options", "_size", "_value")
@@ -64,6 +67,7 @@ class NewRecord:
         delay: Duration | None = None,
         not_before: datetime | None = None,
         client_time: datetime | None = None,
+        ttl: Duration | None = None,
     ) -> None:
         self._value = value if type(value) is bytes else to_bytes(value, "value")
         self._key = b"" if key is None else to_bytes(key, "key")
@@ -81,6 +85,13 @@ class NewRecord:
         if client_time is not None:
             micros = to_signed_micros(client_time, "client_time")
             self._fields = {**(self._fields or {}), "client_time_unix_us": micros}
+        if ttl is not None:
+            if not self._key:
+                raise ValueError("a record without a key cannot have a ttl")
+            seconds = to_seconds(ttl, "ttl")
+            duration = duration_fields(seconds and max(seconds, _TTL_SECONDS_MIN))
+            self._fields = {**(self._fields or {}), "ttl": duration}
+            self._size += _OPTIONS_BYTES
         if id is not None or delay is not None or not_before is not None:
             self._options = _encode_options(id, delay, not_before)
             self._size += _OPTIONS_BYTES
@@ -134,8 +145,8 @@ class NewRecord:
     ) -> NewRecord:
         """Make a record that marks its key as deleted.
 
-        It erases the earlier records of the key, unless it is delayed or the topic's
-        `erase_deleted_keys` is False.
+        It erases the earlier records of the key, unless the topic's `erase_deleted_keys` is False.
+        It cannot be delayed: to delete a key later, append its record with a `ttl`.
         """
         record = cls(
             b"",
@@ -206,7 +217,7 @@ def _encode_options(id: object, delay: object, not_before: object) -> dict[str, 
 
 
 class Record[V = Any]:
-    """A record that was read. Appending it again copies it, except for its ID."""
+    """A record that was read. Appending it again copies it without its ID, and restarts its ttl."""
 
     __slots__ = ("_codec", "_cursor_at", "_data", "_index", "_message", "partition")
 
@@ -279,6 +290,23 @@ class Record[V = Any]:
     def is_deletion(self) -> bool:
         """Whether the record is a tombstone."""
         return self._message.record.deletion
+
+    @property
+    def is_expiry(self) -> bool:
+        """Whether the server has appended this tombstone because its key has expired."""
+        return self._message.record.deletion_cause == DELETION_CAUSE_EXPIRY
+
+    @property
+    def ttl(self) -> timedelta | None:
+        """The time to live, from the append or from the topic's `key_ttl`. 0 means for ever."""
+        record = self._message.record
+        return record.ttl.ToTimedelta() if record.HasField("ttl") else None
+
+    @property
+    def expiry_time(self) -> datetime | None:
+        """When the key expires, unless it gets another record before."""
+        ttl = self.ttl
+        return self._appended_time + ttl if ttl else None
 
     @property
     def id(self) -> str | None:
@@ -379,13 +407,19 @@ class AppendedAll(NamedTuple):
 def to_record(record: AnyRecord) -> NewRecord:
     if isinstance(record, NewRecord):
         return record
-    return _copy_of(record, None, None, None) if isinstance(record, Record) else NewRecord(record)
+    return _copy_of(record) if isinstance(record, Record) else NewRecord(record)
 
 
 def _copy_of(
-    record: Record, id: str | None, delay: Duration | None, not_before: datetime | None
+    record: Record,
+    id: str | None = None,
+    delay: Duration | None = None,
+    not_before: datetime | None = None,
+    ttl: Duration | None = None,
 ) -> NewRecord:
     """The record's own ID is left out, because the copy would be dropped as a duplicate."""
+    if ttl is not None and record.is_deletion:
+        raise ValueError("a tombstone cannot have a ttl")
     copy = NewRecord(
         record.value,
         key=record.key,
@@ -393,6 +427,7 @@ def _copy_of(
         id=id,
         delay=delay,
         not_before=record.not_before if delay is None and not_before is None else not_before,
+        ttl=record.ttl if ttl is None else ttl,
     )
     source = record._message.record
     copy._fields = {**(copy._fields or {}), "deletion": source.deletion}
@@ -416,6 +451,7 @@ def build_record(
     delay: Duration | None,
     not_before: datetime | None,
     client_time: datetime | None,
+    ttl: Duration | None,
 ) -> NewRecord:
     """Convert the arguments of `append`."""
     if not isinstance(value, (NewRecord, Record)):
@@ -427,13 +463,14 @@ def build_record(
             delay=delay,
             not_before=not_before,
             client_time=client_time,
+            ttl=ttl,
         )
     if key is not None or headers is not None or client_time is not None:
         raise TypeError("key, headers and client_time go with a value, not with a record")
     if isinstance(value, Record):
-        return _copy_of(value, id, delay, not_before)
-    if id is not None or delay is not None or not_before is not None:
-        raise TypeError("id, delay and not_before go with a value, not with a NewRecord")
+        return _copy_of(value, id, delay, not_before, ttl)
+    if id is not None or delay is not None or not_before is not None or ttl is not None:
+        raise TypeError("id, delay, not_before and ttl go with a value, not with a NewRecord")
     return value
 
 

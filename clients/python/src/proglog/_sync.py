@@ -315,6 +315,7 @@ class Topic[V = Any](TopicHandle[V]):
         delay: Duration | None = None,
         not_before: datetime | None = None,
         client_time: datetime | None = None,
+        ttl: Duration | None = None,
         if_next_offset: int | None = None,
         partition: int | None = None,
     ) -> Appended:
@@ -335,6 +336,7 @@ class Topic[V = Any](TopicHandle[V]):
             delay=delay,
             not_before=not_before,
             client_time=client_time,
+            ttl=ttl,
         )
         with appending(self._root.middleware, self.name, [record]) as (record,):
             append = self._to_append(record, partition, if_next_offset)
@@ -351,6 +353,7 @@ class Topic[V = Any](TopicHandle[V]):
         delay: Duration | None = None,
         not_before: datetime | None = None,
         client_time: datetime | None = None,
+        ttl: Duration | None = None,
         if_next_offset: int | None = None,
         partition: int | None = None,
     ) -> PendingAppend:
@@ -366,6 +369,7 @@ class Topic[V = Any](TopicHandle[V]):
             delay=delay,
             not_before=not_before,
             client_time=client_time,
+            ttl=ttl,
         )
         append = self._to_append(record, partition, if_next_offset)
         (self._offer_with_middleware if self._root.middleware else self._offer)(append)
@@ -517,13 +521,12 @@ class Topic[V = Any](TopicHandle[V]):
     ) -> DeletedKeys:
         """Delete a key, or all keys with a prefix, in every partition that has them.
 
-        Their unfinished jobs are canceled. Stop the appends to these keys first. The call is not
-        atomic. If it fails, repeat it.
+        Their unfinished jobs are canceled, and the erasure of their records begins. Stop the
+        appends to these keys first. The call is not atomic. If it fails, repeat it.
 
         Args:
-            erase: Erases the records now, and waits until no replica has them in any file. This
-                needs the permission `delete` on the whole topic. In a topic that keeps the history
-                of deleted keys, it fails with ERASURE_OFF.
+            erase: Waits until no replica has the records in any file. In a topic that keeps the
+                history of deleted keys, it fails with ERASURE_OFF.
             erase_timeout: Limits such a call. After ERASURE_PENDING, the erasure continues.
         """
         transport = self._client.transport

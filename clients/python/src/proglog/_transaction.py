@@ -49,6 +49,7 @@ class Transaction:
         delay: Duration | None = None,
         not_before: datetime | None = None,
         client_time: datetime | None = None,
+        ttl: Duration | None = None,
         partition: int | None = None,
     ) -> Staged: ...
 
@@ -64,6 +65,7 @@ class Transaction:
         delay: Duration | None = None,
         not_before: datetime | None = None,
         client_time: datetime | None = None,
+        ttl: Duration | None = None,
         partition: int | None = None,
     ) -> Coroutine[Any, Any, Staged]: ...
 
@@ -78,6 +80,7 @@ class Transaction:
         delay: Duration | None = None,
         not_before: datetime | None = None,
         client_time: datetime | None = None,
+        ttl: Duration | None = None,
         partition: int | None = None,
     ) -> Coroutine[Any, Any, Staged] | Staged:
         """Stage a record without sending a request.
@@ -96,6 +99,7 @@ class Transaction:
                 delay=delay,
                 not_before=not_before,
                 client_time=client_time,
+                ttl=ttl,
             )
         ]
         result = Staged()

@@ -330,6 +330,7 @@ class Topic[V = Any](TopicHandle[V]):
         delay: Duration | None = None,
         not_before: datetime | None = None,
         client_time: datetime | None = None,
+        ttl: Duration | None = None,
         if_next_offset: int | None = None,
         partition: int | None = None,
     ) -> Appended:
@@ -342,6 +343,7 @@ class Topic[V = Any](TopicHandle[V]):
             delay=delay,
             not_before=not_before,
             client_time=client_time,
+            ttl=ttl,
         )
         async with appending_async(self._root.middleware, self.name, [record]) as (record,):
             append = self._to_append(record, partition, if_next_offset)
@@ -358,6 +360,7 @@ class Topic[V = Any](TopicHandle[V]):
         delay: Duration | None = None,
         not_before: datetime | None = None,
         client_time: datetime | None = None,
+        ttl: Duration | None = None,
         if_next_offset: int | None = None,
         partition: int | None = None,
     ) -> PendingAppend:
@@ -370,6 +373,7 @@ class Topic[V = Any](TopicHandle[V]):
             delay=delay,
             not_before=not_before,
             client_time=client_time,
+            ttl=ttl,
         )
         append = self._to_append(record, partition, if_next_offset)
         await (self._offer_with_middleware if self._root.middleware else self._offer)(append)

@@ -54,6 +54,7 @@ export const TOPIC_FIELDS = {
     keyIndex: [KEY_INDEX],
     prefixDelimiter: [CHARACTER],
     eraseDeletedKeys: [FLAG_OR_AUTO],
+    keyTtl: [DURATION],
     maxDelay: [DURATION],
     partitions: [COUNT],
     partitioning: [PARTITIONING],

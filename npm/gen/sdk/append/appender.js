@@ -102,10 +102,11 @@ export class Appender {
         if (!this.#draining.has(queue))
             this.#draining.set(queue, this.#drain(queue));
     }
-    async #check(one, ...checked) {
+    async #check(...checked) {
+        const [one] = checked;
         try {
             this.#extras ??= await import("./extras.js");
-            one.options = await this.#extras.check(...checked);
+            await this.#extras.check(...checked);
         }
         catch (error) {
             one.isDropped = true;

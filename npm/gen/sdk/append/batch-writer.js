@@ -3,7 +3,7 @@ import { ByteWriter, concat, varintSize, writeVarint } from "../../base/bytes.js
 import { BATCH_BYTES_MAX, BATCH_RECORDS_MAX } from "../../client-core/append/record-router.js";
 import { writeOptions } from "../../client-core/produce-request.js";
 import { NULL_VALUE, partsOf, toContent } from "../values/values.js";
-import { encodeOptions } from "./record-options.js";
+import { encodeOptions, withTtl } from "./record-options.js";
 const UTF8 = new TextEncoder();
 /** Of a character of a string. */
 const UTF8_BYTES_MAX = 3;
@@ -37,7 +37,7 @@ export class BatchWriter {
             else {
                 const parts = partsOf(record);
                 options = encodeOptions(parts.options);
-                this.#writeFields(parts);
+                this.#writeFields(withTtl(parts));
             }
             this.#end(start);
         }

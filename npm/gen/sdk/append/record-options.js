@@ -1,7 +1,8 @@
 // Generated from src/sdk/append/record-options.ts by "npm run generate -- code". Do not edit.
-/** The IDs and due times of records in a request, and the duplicates in its response. */
-import { ByteWriter } from "../../base/bytes.js";
+/** The IDs, due times and times to live of records in a request, and the duplicates in its response. */
+import { ByteWriter, concat } from "../../base/bytes.js";
 import { writeOptions } from "../../client-core/produce-request.js";
+import { encodeTtl, TTL_MS_MAX } from "../../client-core/records.js";
 import { encodeDuration, FieldCursor, numberIn } from "../../client-core/wire.js";
 import { invalid, toMs, toName } from "../input.js";
 const ID_LENGTH_MAX = 256;
@@ -38,7 +39,26 @@ export function encodeOptions(own, given) {
     if (notBefore !== undefined) {
         writer.u8(/* RECORD_OPTIONS_NOT_BEFORE_UNIX_US_TAG */ 0x20).varint(toNotBeforeUs(notBefore));
     }
-    return writer.finish();
+    return writer.size === 0 ? undefined : writer.finish();
+}
+/** @param given the options of the call, which take precedence @throws {TypeError} */
+export function ttlOf(parts, given) {
+    const ttl = given?.ttl === undefined ? parts.options?.ttl : given.ttl;
+    if (ttl === undefined)
+        return undefined;
+    if (parts.isDeletion || parts.key.length === 0)
+        throw new TypeError("Cannot use a ttl for a tombstone or a record without a key");
+    const ttlMs = Math.ceil(toMs(ttl, "ttl"));
+    if (ttlMs > TTL_MS_MAX)
+        throw invalid(ttl, "ttl", "at most 100,000 days, or 0 for never");
+    return ttlMs;
+}
+/** Adds the time to live to the encoded fields: unlike the other options, it is a part of the record. @throws {TypeError} */
+export function withTtl(parts, given) {
+    const ttlMs = ttlOf(parts, given);
+    if (ttlMs === undefined)
+        return parts;
+    return { ...parts, otherFields: concat([parts.otherFields, encodeTtl(ttlMs)]) };
 }
 /** @throws {TypeError} */
 export function toNotBeforeUs(notBefore) {

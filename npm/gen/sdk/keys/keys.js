@@ -4,7 +4,7 @@ import { checkKnown, wrongKind } from "../../base/option-names.js";
 import { topicOfName } from "../../base/partitions.js";
 import { FAILED_CONDITIONS } from "../../client-core/append/producer-state.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
-import { encodeOptions, NOTHING_APPENDED, optionFields, withBatch, } from "../append/record-options.js";
+import { encodeOptions, NOTHING_APPENDED, optionFields, withBatch, withTtl, } from "../append/record-options.js";
 import { partitionRequired } from "../partition-errors.js";
 import { readLatest } from "../read/read-latest.js";
 import { CALL_OPTIONS, EACH_RECORD_ADVICE, inMiddleware, } from "../session.js";
@@ -68,7 +68,7 @@ async function decideAndAppend(call, keys, decide, change) {
         if (valid.length === 0)
             return { ...NOTHING_APPENDED };
         const encoded = valid.map((record) => {
-            const parts = partsOf(record);
+            const parts = withTtl(partsOf(record));
             return { bytes: encodeParts(parts), options: encodeOptions(parts.options) };
         });
         const batch = concat([...encoded.map(({ bytes }) => bytes), optionFields(encoded)]);

@@ -4,7 +4,7 @@ import { concat } from "../../base/bytes.js";
 import { formatCursor } from "../../base/cursor.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
 import { BatchSender } from "../append/batch-sender.js";
-import { encodeOptions, optionFields } from "../append/record-options.js";
+import { encodeOptions, optionFields, withTtl } from "../append/record-options.js";
 import { LogError } from "../log-error.js";
 import { report } from "../logging.js";
 import { bytesOf, encodeParts, fieldsAfterValue, optionsOf, partsOf } from "../values/values.js";
@@ -25,7 +25,7 @@ const REFUSED_MS = 30_000;
 const REPLACED = ["TOPIC_REPLACED", "TOPIC_NOT_FOUND", "WRONG_PARTITION"];
 /** @throws {TypeError} for what cannot be stored in full, or has no key */
 export function toKept(topic, record, given) {
-    const parts = partsOf(record);
+    const parts = withTtl(partsOf(record), given);
     const options = encodeOptions(parts.options, given && optionsOf(given));
     if (parts.key.length === 0)
         throw new TypeError("Cannot add the record to the outbox: it must have a key");

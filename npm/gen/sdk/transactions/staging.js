@@ -3,7 +3,7 @@ import { concat, EMPTY_BYTES } from "../../base/bytes.js";
 import { partitionName, topicOfName } from "../../base/partitions.js";
 import { waitFor } from "../../base/wait.js";
 import { ConsumedRecord } from "../../client-core/consumed-record.js";
-import { encodeOptions, NOTHING_APPENDED } from "../append/record-options.js";
+import { encodeOptions, NOTHING_APPENDED, withTtl } from "../append/record-options.js";
 import { toKey } from "../arguments.js";
 import { checkKnown, invalid, toCount } from "../input.js";
 import { ConflictTimeout } from "../keys/conflict-timeout.js";
@@ -45,7 +45,7 @@ export class Staging {
         const result = { offset: undefined, partition: undefined, isDuplicate: undefined };
         const output = { topic, name, key: "", bytes: EMPTY_BYTES, result };
         const encode = (one) => {
-            const parts = partsOf(one, schema !== undefined);
+            const parts = withTtl(partsOf(one, schema !== undefined), given);
             output.options = encodeOptions(parts.options, given);
             output.key = bytesOf(parts.key).join();
             output.isDeletion = parts.isDeletion;

@@ -1,14 +1,14 @@
 // Generated from src/sdk/values/values.ts by "npm run generate -- code". Do not edit.
 import { ByteWriter, concat, EMPTY_BYTES, encodeText } from "../../base/bytes.js";
 import { suggestion, wrongKind } from "../../base/option-names.js";
-import { clientTimeUsOf } from "../../client-core/consumed-record.js";
+import { clientTimeUsOf, DECODED_TAGS, isExpiry, ttlMsOf, } from "../../client-core/consumed-record.js";
 import { encodeClientTime, encodeErases } from "../../client-core/records.js";
 import { lossOf, toJson } from "./json.js";
 /** A symbol, so that `{ ...record }` keeps the remainder and JSON does not show it. */
 export const REMAINDER = Symbol.for("proglog.remainder");
 /** The value of a header to which a Kafka producer gave null. It is empty, and is appended as null again. */
 export const NULL_VALUE = new Uint8Array(0);
-export const RECORD_OPTIONS = { id: 1, delay: 1, notBefore: 1 };
+export const RECORD_OPTIONS = { id: 1, delay: 1, notBefore: 1, ttl: 1 };
 export const RECORD_ADVICE = "Use { key, value, headers }";
 const NEW_PROPERTIES = {
     key: 1,
@@ -26,6 +26,8 @@ const READ_PROPERTIES = {
     text: 1,
     json: 1,
     writer: 1,
+    expiryTime: 1,
+    isExpiry: 1,
     originalOffset: 1,
     partition: 1,
     cursor: 1,
@@ -112,9 +114,9 @@ function dateOf(timeUs) {
     return new Date(Number(timeUs / 1000n));
 }
 /** @returns undefined if `source` has none of the options */
-export function optionsOf({ id, delay, notBefore }) {
-    const isPlain = id === undefined && delay === undefined && notBefore === undefined;
-    return isPlain ? undefined : { id, delay, notBefore };
+export function optionsOf({ id, delay, notBefore, ttl }) {
+    const isPlain = id === undefined && delay === undefined && notBefore === undefined && ttl === undefined;
+    return isPlain ? undefined : { id, delay, notBefore, ttl };
 }
 /**
  * The options that a record has itself. The ID of a record that was read is left out, because the copy would be dropped
@@ -204,10 +206,19 @@ export class Received {
         this.value = record.value;
         this.isDeletion = record.isDeletion();
         let otherFields = record.otherFields();
-        const clientTimeUs = otherFields.length > 0 ? clientTimeUsOf(record) : undefined;
-        if (clientTimeUs !== undefined) {
-            this.clientTime = dateOf(clientTimeUs);
-            otherFields = record.otherFields(/* RECORD_CLIENT_TIME_UNIX_US_TAG */ 0x20);
+        let clientTimeUs;
+        if (otherFields.length > 0) {
+            clientTimeUs = clientTimeUsOf(record);
+            if (clientTimeUs !== undefined)
+                this.clientTime = dateOf(clientTimeUs);
+            const ttl = ttlMsOf(record, otherFields);
+            if (ttl !== undefined)
+                this.ttl = ttl;
+            if (ttl)
+                this.expiryTime = new Date(+this.time + ttl);
+            if (this.isDeletion && isExpiry(record))
+                this.isExpiry = true;
+            otherFields = record.otherFields(DECODED_TAGS);
         }
         // Without the field, a copy would count as a new deletion, and erase a history that this tombstone has kept.
         if (this.isDeletion && record.erases() === undefined)

@@ -66,7 +66,9 @@ function defined(fields: object): Json {
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined));
 }
 
-function toRecord({ value, size, delayMs, notBeforeMs, clientTimeMs, ...rest }: Json): AnyRecord {
+function toRecord(fields: Json): AnyRecord {
+  const { value, size, delayMs, notBeforeMs, clientTimeMs, ttlMs, ...rest } = fields;
+  rest.ttl = ttlMs;
   if (clientTimeMs !== undefined) rest.clientTime = new Date(clientTimeMs);
   const notBefore = notBeforeMs === undefined ? undefined : new Date(notBeforeMs);
   return defined({ ...rest, value: value?.padEnd(size ?? 0, "."), delay: delayMs, notBefore });
@@ -87,6 +89,9 @@ function fromRecord(record: LogRecord): object {
     value: record.text(),
     headers: Object.fromEntries(headers),
     timeMs: record.time.getTime(),
+    isExpiry: record.isExpiry,
+    ttlMs: record.ttl,
+    expiresAfterMs: record.expiryTime && +record.expiryTime - +record.time,
     notBeforeMs: record.notBefore?.getTime(),
     clientTimeMs: record.clientTime?.getTime(),
   };
@@ -481,6 +486,7 @@ async function administer(log: Log, request: Json): Promise<unknown> {
     return {
       ...settings,
       retentionAgeMs: settings.retentionAge,
+      keyTtlMs: settings.keyTtl,
       partitions: partitions?.length ?? 1,
       keyErasure: keyErasure && { ...keyErasure, hasDueTime: keyErasure.dueTime !== undefined },
     };

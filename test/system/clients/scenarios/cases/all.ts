@@ -5,6 +5,7 @@ import { CANCELED_JOBS } from "./canceled-jobs.ts";
 import { COMMANDS } from "./commands.ts";
 import { CONNECTIONS } from "./connections.ts";
 import { DELETIONS } from "./deletions.ts";
+import { EXPIRY } from "./expiry.ts";
 import { FAILING_JOBS } from "./failing-jobs.ts";
 import { FAILOVERS } from "./failovers.ts";
 import { GROWTH } from "./growth.ts";
@@ -41,4 +42,5 @@ export const SCENARIOS: readonly Scenario[] = [
   COMMANDS,
   HEALTH,
   TWO_CLUSTERS,
+  EXPIRY,
 ].flat();
