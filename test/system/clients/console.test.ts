@@ -8,7 +8,13 @@ import { execSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, afterEach, before, describe, type TestContext, test } from "node:test";
-import { create, type DescMessage, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
+import {
+  create,
+  type DescMessage,
+  fromBinary,
+  type MessageInitShape,
+  toBinary,
+} from "@bufbuild/protobuf";
 import type { Locator, Page, Route } from "playwright-core";
 import {
   GetLoadHistoryResponseSchema,
@@ -23,11 +29,18 @@ import {
   ListKafkaGroupsResponseSchema,
   Outcome,
 } from "../../../src/gen/proglog/v1/group_service_pb.ts";
-import { ConsumeResponseSchema } from "../../../src/gen/proglog/v1/log_service_pb.ts";
-import { type Record as LogRecord, RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
+import {
+  ConsumeRequestSchema,
+  ConsumeResponseSchema,
+} from "../../../src/gen/proglog/v1/log_service_pb.ts";
+import {
+  type ConsumedRecordSchema,
+  type Record as LogRecord,
+  ReadDirection,
+  RecordSchema,
+} from "../../../src/gen/proglog/v1/record_pb.ts";
 import {
   DeleteTopicResponseSchema,
-  FindOffsetResponseSchema,
   GetSchemaResponseSchema,
   GetTopicResponseSchema,
   KeyErasureWait,
@@ -119,13 +132,27 @@ describe("the console", () => {
   /** Replaces the responses of one method until the test ends. */
   async function respond<Schema extends DescMessage>(
     schema: Schema,
-    message: MessageInitShape<Schema>,
+    message: MessageInitShape<Schema> | ((request: Uint8Array) => MessageInitShape<Schema>),
   ): Promise<void> {
-    const body = Buffer.from(toBinary(schema, create(schema, message)));
     const method = schema.name.replace(/Response$/, "");
-    await page.route(`**/${method}`, (route) =>
-      route.fulfill({ contentType: "application/proto", body }),
-    );
+    await page.route(`**/${method}`, (route) => {
+      const request = route.request().postDataBuffer() ?? new Uint8Array();
+      const fields = message instanceof Function ? message(request) : message;
+      const body = Buffer.from(toBinary(schema, create(schema, fields)));
+      return route.fulfill({ contentType: "application/proto", body });
+    });
+  }
+
+  /** Lets every topic have only these records, which end at `next`. The console reads them backwards, and then follows the topic. */
+  async function respondWithRecords(
+    records: MessageInitShape<typeof ConsumedRecordSchema>[],
+    next: bigint,
+  ): Promise<void> {
+    await respond(ConsumeResponseSchema, (request) => {
+      const { direction } = fromBinary(ConsumeRequestSchema, request);
+      const found = direction === ReadDirection.NEWEST_FIRST ? records : [];
+      return { records: found, atEnd: true, resumeOffset: next, highWatermark: next };
+    });
   }
 
   afterEach(() => page.unrouteAll());
@@ -379,10 +406,9 @@ describe("the console", () => {
       return { name, value: new TextEncoder().encode(text) };
     });
     const records = [{ record: { value: new TextEncoder().encode("job"), headers } }];
-    await respond(FindOffsetResponseSchema, { nextOffset: 1n });
-    await respond(ConsumeResponseSchema, { records, resumeOffset: 1n, highWatermark: 1n });
+    await respondWithRecords(records, 1n);
     await visit("#/topics/orders");
-    await option("job").first().click();
+    await option("job").click();
     assert.match(
       await renderedText(page.getByRole("complementary")),
       /Writer\sann\sID\sevt-1\sOriginally due\s2030-01-02 03:04:05.000\sHeader\sWriter: bob/,
@@ -542,9 +568,7 @@ describe("the console", () => {
     const offset = 123_456_789_012_345n;
     const value = new TextEncoder().encode(`${"[".repeat(50_000)}${"]".repeat(50_000)}`);
     const records = [{ offset, record: { key: value.subarray(0, 50), value } }];
-    const next = offset + 1n;
-    await respond(FindOffsetResponseSchema, { offset, firstOffset: offset, nextOffset: next });
-    await respond(ConsumeResponseSchema, { records, resumeOffset: next, highWatermark: next });
+    await respondWithRecords(records, offset + 1n);
     await visit("#/topics/orders");
     await option(`${offset}`).click();
     const shown = await renderedText(page.getByRole("region", { name: "Value" }));
@@ -1444,6 +1468,44 @@ describe("the console", () => {
       replace: () => topics.deleteTopic({ topic }).then(create),
     };
   }
+
+  test("a time to live is set, and shown with its record, its key and its tombstone", async (t) => {
+    await scratch(t, "codes");
+    const dialog = page.getByRole("dialog");
+    await visit("#/topics/codes/records");
+    await button("Append…").click();
+    const append = async (key: string, ttl: string, outcome: string) => {
+      await dialog.locator('[name="key"]').fill(key);
+      await dialog.getByLabel("Time to live").fill(ttl);
+      await dialogButton("Append").click();
+      await dialog.getByText(outcome).waitFor();
+    };
+    await append("", "1h", "the record has no key");
+    await append("long", "10", '"10" has no unit');
+    await append("long", "90m", "Appended at offset 0");
+    await examine("ttl-form");
+    await append("plain", "", "Appended at offset 1");
+    await append("short", "1ms", "Appended at offset 2");
+    await page.keyboard.press("Escape");
+    await option("tombstone (expired)").waitFor();
+    await option("long").click();
+    await page.getByText(/^1h30m, until \d{4}-/).waitFor();
+    await examine("ttl-record");
+    const { address } = server;
+    const printed = await runCommand(["consume", "codes", "--format", "json", "--server", address]);
+    assert.equal(await exported("JSON lines", "4 records"), `${printed.stdout}`);
+    await visit("#/topics/codes/keys");
+    await page.getByText("Keys 1 to 2 of 2").waitFor();
+    const expiries = await page.locator('[data-label="Expires"]').allTextContents();
+    assert.match(expiries.join(), /^never,\d{4}-/);
+    await examine("ttl-keys");
+    await visit("#/topics/codes/settings");
+    await page.getByLabel("key-ttl").fill("1d");
+    await button("Save changes").click();
+    await page.getByText("The settings were saved.").waitFor();
+    const { topic } = await server.clients().topics.getTopic({ topic: "codes" });
+    assert.equal(topic?.settings?.keyTtl?.seconds, 86_400n);
+  });
 
   test("a form does not change a topic that has replaced the one shown", async (t) => {
     const { append, replace } = await scratch(t, "twice");
