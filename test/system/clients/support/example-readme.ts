@@ -9,6 +9,7 @@ import { EXECUTABLE, runCommand } from "../../../support/child-process/server.ts
 export const EXAMPLE_COMMANDS = {
   answers: ["enter", "makeKey", "makePublicKey", "serve", "enterAgain", "setUp", "start"],
   browser: ["serve", "install", "generate", "start"],
+  fleet: ["serve", "writeProtos", "generate", "createTopic", "run"],
   jobs: ["install", "run"],
   ledger: ["install", "run"],
   "shop/python": ["install", "test", "order", "work"],
