@@ -27,6 +27,7 @@ export const FEATURES = {
   wholeTopics: [26, "A request that names a partitioned topic covers all of its partitions."],
   keyExpiry: [26, "A key can expire."],
   deletionCause: [26, "`DeleteKeys` begins the erasure of its keys at once."],
+  overwriting: [26, "An erasure overwrites records in place."],
 } as const;
 
 type Feature = keyof typeof FEATURES;

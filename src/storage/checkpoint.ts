@@ -74,7 +74,9 @@ const VERSION_ERASED = 3;
 const VERSION_BATCHES = 4;
 /** Checkpoints with the progress of the erasure of deleted keys, which exist since feature level 24. */
 const VERSION_KEYS_ERASED = 5;
-const VERSION_LATEST = VERSION_KEYS_ERASED;
+/** Checkpoints of logs with overwritten frames, which exist since feature level 26. */
+const VERSION_OVERWRITTEN = 6;
+const VERSION_LATEST = VERSION_OVERWRITTEN;
 const CRC_BYTES = 4;
 const NO_ERASURE = 0;
 
@@ -299,16 +301,19 @@ function partsOf(checkpoint: Checkpoint): Uint8Array[] {
   const writer = new ByteWriter().raw(MAGIC).u32(version);
   HEAD.write(writer, checkpoint);
   writer.varint(segments.length);
-  for (const { base, records, storeBytes, generation = 0, batches } of segments) {
+  for (const { base, records, storeBytes, generation = 0, batches, deadBytes = 0 } of segments) {
     writer.varint(base).varint(records).varint(storeBytes);
     if (version >= VERSION_COMPACTED) writer.varint(generation);
     if (version >= VERSION_BATCHES) FLAG.write(writer, batches !== undefined);
     if (batches !== undefined) BATCH_TOTALS.write(writer, batches);
+    if (version >= VERSION_OVERWRITTEN) writer.varint(deadBytes);
   }
   // If a log was copied in part, only its generations are known.
   if (version >= VERSION_COMPACTED) COMPACTED.write(writer, compacted ?? NOT_COMPACTED);
   if (version >= VERSION_ERASED) writer.varint(compacted?.erasureId ?? NO_ERASURE);
-  if (version >= VERSION_KEYS_ERASED) writer.varint(compacted?.keysErasedOffset ?? 0);
+  const keysErasedOffset = compacted?.keysErasedOffset;
+  if (version >= VERSION_OVERWRITTEN) FLAG.write(writer, keysErasedOffset !== undefined);
+  if (keysErasedOffset !== undefined) writer.varint(keysErasedOffset);
   const { state } = checkpoint;
   const head = writer.varint(state.length).bytes;
   // A checkpoint that is too large to be read must not replace the one before.
@@ -320,6 +325,7 @@ function partsOf(checkpoint: Checkpoint): Uint8Array[] {
 
 /** The oldest version that can describe the extent. */
 function versionOf({ compacted, segments }: LogExtent): number {
+  if (segments.some(({ deadBytes }) => deadBytes)) return VERSION_OVERWRITTEN;
   if (compacted?.keysErasedOffset !== undefined) return VERSION_KEYS_ERASED;
   if (segments.some(({ batches }) => batches !== undefined)) return VERSION_BATCHES;
   if (compacted?.erasureId !== undefined) return VERSION_ERASED;
@@ -355,20 +361,24 @@ function decodeFields(reader: ByteReader, version: number): Checkpoint {
     const [base, records, storeBytes] = [reader.varint(), reader.varint(), reader.varint()];
     const generation = isCompacted ? reader.varint() : 0;
     const batches = version >= VERSION_BATCHES && FLAG.read(reader) && BATCH_TOTALS.read(reader);
+    const deadBytes = version >= VERSION_OVERWRITTEN ? reader.varint() : 0;
     segments.push({
       base,
       records,
       storeBytes,
       ...(generation > 0 && { generation }),
       ...(batches && { batches }),
+      ...(deadBytes > 0 && { deadBytes }),
     });
   }
   const progress = isCompacted && COMPACTED.read(reader);
   const erasureId = version >= VERSION_ERASED ? reader.varint() : NO_ERASURE;
+  const hasErasedKeys =
+    version >= VERSION_OVERWRITTEN ? FLAG.read(reader) : version >= VERSION_KEYS_ERASED;
   const compacted = progress && {
     ...progress,
     ...(erasureId !== NO_ERASURE && { erasureId }),
-    ...(version >= VERSION_KEYS_ERASED && { keysErasedOffset: reader.varint() }),
+    ...(hasErasedKeys && { keysErasedOffset: reader.varint() }),
   };
   const state = BYTES.read(reader);
   if (reader.remaining > 0) throw new MalformedBytesError("The checkpoint has trailing bytes");

@@ -1,6 +1,7 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import type { BufferPool, PooledBuffer } from "../base/buffer-pool.ts";
 import {
+  bytesEqual,
   EMPTY_BYTES,
   type RecordSpans,
   readU32,
@@ -34,6 +35,9 @@ import { type FrameCheck, HEADER_BYTES, RECORD_BYTES_MAX } from "./scan.ts";
  * The body is a record (kind 1), padding for a removed record (2), the number of removed records in a run (3), or a stored
  * batch (4), which begins with the number of its offsets. Only sparse segments have the last two kinds.
  *
+ * A frame that was written over another one has a flag for that, and zeros after its body. A frame of a removed record that has
+ * zeros without the flag is the placeholder of an offline repair.
+ *
  * A frame that is valid but of an unknown version, kind or flag was written by a
  * newer program: it is "unsupported", never cut, never guessed at.
  */
@@ -49,6 +53,8 @@ const KIND_REMOVED = 2;
 const KIND_RUN = 3;
 const KIND_BATCH = 4;
 const FLAG_LAST_OF_ENTRY = 1;
+/** Since feature level 26. */
+const FLAG_OVERWRITTEN = 2;
 
 /** Most bytes that the server adds to a body; the frame's header of 8 bytes is not included. */
 export const ENVELOPE_BYTES_MAX = RAFT_INDEX_AT + 2 * VARINT_BYTES_MAX;
@@ -128,7 +134,10 @@ export function readHead(
   const flags = bytes[start + FLAGS_AT] ?? 0;
   if (bytes[start + VERSION_AT] !== VERSION) return "unsupported";
   if (kind < KIND_RECORD || kind > KIND_BATCH) return "unsupported";
-  if ((flags & ~FLAG_LAST_OF_ENTRY) !== 0) return "unsupported";
+  if (flags > FLAG_LAST_OF_ENTRY) {
+    const isKnown = kind !== KIND_RECORD && flags <= (FLAG_LAST_OF_ENTRY | FLAG_OVERWRITTEN);
+    if (!isKnown) return "unsupported";
+  }
   // The envelope ends with the data: what follows in `bytes` is another frame's.
   readVarint(bytes, start + RAFT_INDEX_AT, varint);
   if (varint.next < 0 || varint.next > end) return "unsupported";
@@ -146,12 +155,12 @@ export function readHead(
     if (varint.next < 0 || varint.next > end || varint.value === 0) return "unsupported";
     result.count = varint.value;
   }
-  result.isLastOfEntry = flags === FLAG_LAST_OF_ENTRY;
+  result.isLastOfEntry = (flags & FLAG_LAST_OF_ENTRY) !== 0;
   return "valid";
 }
 
 /** Bytes of a frame before its body, at most. */
-const HEAD_BYTES_MAX = HEADER_BYTES + ENVELOPE_BYTES_MAX;
+export const HEAD_BYTES_MAX = HEADER_BYTES + ENVELOPE_BYTES_MAX;
 
 /**
  * Writes frame header and envelope of records at the beginning of `head`, but for length and
@@ -439,6 +448,44 @@ export function encodeRemoved(
   return bytes;
 }
 
+/**
+ * A frame with the size, the offsets and the entry of `old`, which has records.
+ * @param body the stored batch of the records that remain of a batch frame. Without it, none remains
+ * @returns undefined if that does not fit
+ */
+export function overwriteFrame(
+  old: Uint8Array,
+  offset: Offset,
+  body?: Uint8Array,
+): Uint8Array | undefined {
+  readHead(old, HEADER_BYTES, old.length, envelope);
+  const { bodyAt, count, isBatch } = envelope;
+  if (bodyAt + (body?.length ?? 0) > old.length) return undefined;
+  const bytes = new Uint8Array(old.length);
+  bytes.set(old.subarray(0, bodyAt));
+  bytes[HEADER_BYTES + FLAGS_AT]! |= FLAG_OVERWRITTEN;
+  if (body !== undefined) bytes.set(body, bodyAt);
+  else {
+    bytes[HEADER_BYTES + KIND_AT] = isBatch ? KIND_RUN : KIND_REMOVED;
+    if (isBatch) writeVarint(bytes, bodyAt, count);
+  }
+  sealFrame(bytes, 0, bytes.length, offset);
+  return bytes;
+}
+
+/** Whether `present` begins with the size and the entry of `frame`. Writing any part of an {@link overwriteFrame} keeps them. */
+export function mayOverwrite(present: Uint8Array, frame: Uint8Array): boolean {
+  if (readHead(frame, HEADER_BYTES, frame.length, envelope) !== "valid") return false;
+  const isSame = (start: number, end: number) =>
+    bytesEqual(present.subarray(start, end), frame.subarray(start, end));
+  return isSame(0, HEADER_BYTES) && isSame(HEADER_BYTES + RAFT_INDEX_AT, envelope.bodyAt);
+}
+
+/** True when the data that begins at `start` is that of an {@link overwriteFrame}. */
+export function isOverwritten(bytes: Uint8Array, start = 0): boolean {
+  return (bytes[start + FLAGS_AT]! & FLAG_OVERWRITTEN) !== 0;
+}
+
 /** True when the frame with this data has a record; false when the record was removed. */
 export function hasRecord(data: Uint8Array): boolean {
   return data[KIND_AT] === KIND_RECORD;
@@ -488,24 +535,14 @@ export function decodeRecord(data: Uint8Array, offset: Offset): DecodedRecord {
 }
 
 /**
- * True for a removed record whose frame is larger than it needs to be: a repair wrote it over a damaged frame, and its
- * Raft index and append time are only guessed. Frames that compaction writes are as small as possible.
- *
- * @param dataBytes length of the frame's data
+ * True for the data of a sound frame that a repair wrote over a damaged one, so that its Raft index and append time are only
+ * guessed. Frames that compaction writes are as small as possible.
  */
-export function isGuessed(
-  { kind, raftIndex, appendTimeUs }: DecodedRecord,
-  dataBytes: number,
-): boolean {
-  const headBytes = RAFT_INDEX_AT + varintSize(raftIndex) + varintSize(appendTimeUs);
-  return kind === "removed" && dataBytes > headBytes;
-}
-
-/** As {@link isGuessed}, for the data of a sound frame of any kind. */
-export function isPadded(data: Uint8Array): boolean {
+export function isPlaceholder(data: Uint8Array): boolean {
+  if (hasRecord(data) || hasBatch(data) || isOverwritten(data)) return false;
   readHead(data, 0, data.length, envelope);
-  const { bodyAt, count, isBatch, isRecord, isRun } = envelope;
-  return !isRecord && !isBatch && data.length > bodyAt + (isRun ? varintSize(count) : 0);
+  const { bodyAt, count, isRun } = envelope;
+  return data.length > bodyAt + (isRun ? varintSize(count) : 0);
 }
 
 function frameBytes({ starts, ends, count }: RecordSpans, headBytes: number): number {

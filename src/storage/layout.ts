@@ -21,6 +21,7 @@ import type { Offset } from "../base/units.ts";
  *       differences.json           the replicas from which this one is known to differ
  *       erased.json                how far deleted keys are erased, in case the checkpoint is lost
  *       compaction.tmp             keys that compaction spills; unlinked as soon as it is open
+ *       overwriting                the frames that are being written over others: see `redo-file.ts`
  *       restoring                  a second copy of the checkpoint while the topic is restored from an archive
  *       transactions               empty; the records must not be used without the checkpoint, which has their outcomes
  *     topics/17.deleted/         a topic on its way out
@@ -44,6 +45,7 @@ export const DIVERGED_NAME = "diverged.json";
 export const DIFFERENCES_NAME = "differences.json";
 export const COPIED_NAME = "copied.json";
 export const ERASED_NAME = "erased.json";
+export const REDO_NAME = "overwriting";
 export const SPILL_NAME = "compaction.tmp";
 
 const DELETED_SUFFIX = ".deleted";

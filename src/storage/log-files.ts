@@ -3,10 +3,12 @@ import { Serial } from "../base/serial.ts";
 import type { FileSystem } from "../platform/file-system.ts";
 import { Dirty } from "./dirty.ts";
 import type { FrameBatch } from "./frame.ts";
-import { parentOf } from "./layout.ts";
+import { joinPath, parentOf, REDO_NAME } from "./layout.ts";
 import type { LogExtent, LogOptions, SegmentExtent } from "./log-types.ts";
 import type { LogWriter } from "./log-writer.ts";
 import { OpenSegments } from "./open-segments.ts";
+import type { Patch } from "./patches.ts";
+import { writeRedo } from "./redo-file.ts";
 import { leased, type Segment } from "./segment.ts";
 
 /** Creates, writes, syncs and deletes the files of a log's segments, and syncs their directory. */
@@ -40,9 +42,16 @@ export class LogFiles {
 
   /** Runs a read that may open the segment's files. */
   read<T>(segment: Segment, read: (segment: Segment) => Promise<T>): Promise<T> {
-    return this.#open.read(this.#dir, segment, () =>
-      read(segment).finally(() => this.touch(segment)),
-    );
+    return this.#open.read(this.#dir, segment, async () => {
+      const { reads } = segment;
+      reads.add();
+      try {
+        return await read(segment);
+      } finally {
+        reads.remove();
+        this.touch(segment);
+      }
+    });
   }
 
   /** Called when a file in the directory was created or deleted. */
@@ -125,6 +134,46 @@ export class LogFiles {
       throw this.#writer.failed(`repair "${segment.store.path}"`, error);
     }
     await this.#syncSegments([segment]);
+  }
+
+  /**
+   * Writes frames over others of the same size; durable when it resolves. One call at a time.
+   *
+   * Once a frame may be torn, it waits for space, which a copy-on-write file system needs even for this.
+   *
+   * @param isKept false when the segment was trimmed
+   * @throws DISK_FULL: nothing has changed, unless the log was closed; DISK_FAILED
+   */
+  async overwrite(
+    segment: Segment,
+    patches: readonly Patch[],
+    isKept: () => boolean,
+  ): Promise<void> {
+    const { base, generation, store } = segment;
+    const path = joinPath(this.#dir, REDO_NAME);
+    const removeRedo = () =>
+      this.#writer.withSpace(`delete "${path}"`, async () => {
+        await this.#fs.remove(path);
+        this.directoryChanged();
+        await this.#syncDirectory();
+      });
+    try {
+      await this.#guard(`write "${path}"`, () =>
+        writeRedo(this.#fs, this.#dir, { base, generation, patches }),
+      );
+      this.directoryChanged();
+      await this.#syncDirectory();
+    } catch (error) {
+      await removeRedo();
+      throw error;
+    }
+    await segment.showPatches(patches);
+    await this.#writer.withSpace(`overwrite records in "${store.path}"`, async () => {
+      if (!isKept()) return;
+      await segment.writePatches().finally(() => this.touch(segment));
+      await this.#syncSegments([segment]);
+    });
+    await removeRedo();
   }
 
   /**

@@ -10,6 +10,7 @@ import { type FrameBatch, sizeOfFrames } from "./frame.ts";
 import { decodeFrames, type FrameRun, type StoredFrames } from "./frame-run.ts";
 import type { LogFiles } from "./log-files.ts";
 import type { LogOptions, LogRecord } from "./log-types.ts";
+import { withoutPadding } from "./overwritten-frames.ts";
 import { joinRemoved, toPeerFrames } from "./peer-frames.ts";
 import type { PendingQueue } from "./pending-queue.ts";
 import { READ_BUFFER_BYTES } from "./read-buffers.ts";
@@ -165,7 +166,8 @@ export class LogReader {
   async diskBytesOf(ranges: readonly OffsetRange[]): Promise<number[]> {
     // The sizes are those at the call, whatever is appended or replaced meanwhile.
     const parts = this.#segments.all().map((segment) => {
-      return { segment, end: segment.nextOffset, bytes: segment.diskBytes };
+      const { deadBytes, diskBytes, nextOffset } = segment;
+      return { segment, end: nextOffset, bytes: diskBytes - deadBytes };
     });
     let [at, passedBytes] = [0, 0];
     const bytesBefore = async (offset: number) => {
@@ -173,11 +175,16 @@ export class LogReader {
         passedBytes += elementAt(parts, at).bytes;
       const segment = parts[at]?.segment;
       if (segment === undefined || offset <= segment.base) return passedBytes;
-      if (!this.#isWritten(toOffset(offset)))
-        return passedBytes + segment.diskBytes - this.#pendingBytesFrom(segment, toOffset(offset));
-      const bytes = await segment.diskBytesBefore(offset);
+      const bytes = this.#isWritten(toOffset(offset))
+        ? await segment.diskBytesBefore(offset)
+        : segment.diskBytes - this.#pendingBytesFrom(segment, toOffset(offset));
       if (segment.isOpen) this.#files.touch(segment);
-      return passedBytes + bytes;
+      // The dead bytes are taken to be spread evenly.
+      return (
+        passedBytes +
+        bytes -
+        Math.round((bytes * segment.deadBytes) / Math.max(1, segment.diskBytes))
+      );
     };
     const segments = parts.map(({ segment }) => segment);
     return await leased(segments, async () => {
@@ -230,9 +237,10 @@ export class LogReader {
     if (found.frames.length > 0)
       return {
         firstOffset: from,
-        frames: found.frames.map(({ parts }) =>
-          (parts.length === 1 ? elementAt(parts, 0) : concat(parts)).subarray(HEADER_BYTES),
-        ),
+        frames: found.frames.map(({ firstOffset, parts }) => {
+          const bytes = parts.length === 1 ? elementAt(parts, 0) : concat(parts);
+          return withoutPadding(bytes, firstOffset).subarray(HEADER_BYTES);
+        }),
       };
     const range = await this.readFrames(from, {
       bytesMax,

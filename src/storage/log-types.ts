@@ -68,6 +68,8 @@ export interface SegmentInfo {
   readonly storeBytes: number;
   readonly indexBytes: number;
   readonly batches?: BatchTotals;
+  /** See {@link SegmentExtent.deadBytes}. */
+  readonly deadBytes?: number;
   /** True for the newest one, which takes the appends. */
   readonly isOpen: boolean;
 }
@@ -80,6 +82,8 @@ export interface SegmentExtent {
   /** Of the files, see `storeName`; absent: 0. */
   readonly generation?: number;
   readonly batches?: BatchTotals;
+  /** The bytes of the store that overwriting has left unused; absent: 0. After a crash it is too low until the next scrub. */
+  readonly deadBytes?: number;
 }
 
 /** A whole valid log, as a checkpoint keeps it: segments without gaps, the last one is open. */

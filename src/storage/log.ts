@@ -24,6 +24,8 @@ import type {
 } from "./log-types.ts";
 import { NOT_COMPACTED } from "./log-types.ts";
 import { LogWriter } from "./log-writer.ts";
+import { OpenCopies } from "./open-copies.ts";
+import { deadBytesIn } from "./overwritten-frames.ts";
 import { copiedBatches, endOfFrames, toPeerFrames } from "./peer-frames.ts";
 import type { BatchLimits, FrameLimits, FrameRange, OffsetRange } from "./read-types.ts";
 import {
@@ -37,6 +39,7 @@ import {
 import type { RunBuilder } from "./run-builder.ts";
 import { leased, Segment, type SegmentHome } from "./segment.ts";
 import { SegmentList } from "./segment-list.ts";
+import type { Removal, RemovalPlan } from "./segment-overwrite.ts";
 import {
   type Repairing,
   type Rewriting,
@@ -72,8 +75,7 @@ export class Log {
   readonly #reader: LogReader;
   readonly #replacer: SegmentReplacer;
   readonly #syncs = new Serial();
-  /** Functions that release the files of copies in progress; see {@link stored}. */
-  readonly #copies = new Set<() => void>();
+  readonly #copies = new OpenCopies();
   readonly #isReadOnly: boolean;
   #isClosed = false;
   #isCutting = false;
@@ -155,7 +157,7 @@ export class Log {
     return this.#segments.bytesFrom(offset);
   }
 
-  /** The bytes of stores and indexes that each range takes. @param ranges rising, without overlaps @throws DRAINING */
+  /** The bytes of stores and indexes that each range takes, without dead ones. @param ranges rising, without overlaps @throws DRAINING */
   async diskBytesOf(ranges: readonly OffsetRange[]): Promise<number[]> {
     this.#refuseClosed();
     return await this.#reader.diskBytesOf(ranges);
@@ -211,7 +213,7 @@ export class Log {
       return { soundEnd, isComplete: false, damage: { kind: "storeLost", file: store.path } };
     }
     let damage: SegmentDamage | undefined;
-    let [readBytes, isDone] = [0, false];
+    let [readBytes, deadBytes, isDone] = [0, 0, false];
     const steps = segment.scrub(written, (bytes) => {
       readBytes += bytes;
     });
@@ -221,6 +223,8 @@ export class Log {
       const step = await leased([segment], () => this.#files.read(segment, () => steps.next()));
       isDone = step.done === true;
       const { stored, isIndexCorrected = false } = step.value ?? {};
+      if (stored !== undefined) deadBytes += deadBytesIn(stored);
+      segment.foundDead(deadBytes);
       if (isIndexCorrected) damage = { kind: "indexRebuilt", file: index.path };
       const end = stored?.offsets.at(-1) ?? soundEnd;
       const isSound =
@@ -348,6 +352,7 @@ export class Log {
   async splitAt(offset: Offset, bytesMax: number): Promise<boolean> {
     this.#refuseChange();
     const segment = this.#segments.newest;
+    const { overwriteCount } = this.#replacer;
     const written = await readWritten(this, offset, {
       end: () => this.#writer.pending.firstOffset ?? this.nextOffset,
       bytesMax,
@@ -358,6 +363,7 @@ export class Log {
       const isSame = segment === this.#segments.newest && !segment.isLeased && !this.#isCutting;
       const isAllRead = written.nextOffset >= (pending.firstOffset ?? this.nextOffset);
       if (!isSame || !isAllRead || this.#isClosed || segment.base >= offset) return false;
+      if (overwriteCount !== this.#replacer.overwriteCount) return false;
       const kept = withPending(written, pending, { end: this.nextOffset, bytesMax });
       if (kept === undefined) return false;
       const bytes = segment.appended.bytes - kept.bytes.length;
@@ -409,7 +415,7 @@ export class Log {
   /**
    * Reads the frames of [firstOffset, endOffset) as they are stored, for a peer: in order, about `bytesMax` with one read,
    * every checksum verified. From the first piece on, the rest can be read as it was then, also if it is trimmed or
-   * rewritten meanwhile.
+   * rewritten meanwhile, and {@link overwrite} waits for it.
    *
    * @throws OFFSET_OUT_OF_RANGE when some of it is not there; STORE_CORRUPT at a damaged one, after those
    *   before it; DRAINING when the log is closed
@@ -428,7 +434,10 @@ export class Log {
     if (!isThere) throw offsetOutOfRange(firstOffset, this);
     this.#refuseClosed();
     const segments = this.#segments.from(toOffset(firstOffset));
-    const release = this.#keep(segments.all().filter(({ base }) => base < endOffset));
+    const release = this.#copies.open(
+      { first: firstOffset, end: endOffset },
+      segments.all().filter(({ base }) => base < endOffset),
+    );
     const reader = new LogReader(segments, this.#writer.pending, this.#files);
     const limits = { bytesMax, end: toOffset(endOffset) };
     try {
@@ -444,8 +453,9 @@ export class Log {
     }
   }
 
-  /** True if files with offsets in [first, end) were trimmed or replaced, and are kept only for a reader. */
+  /** True if files with offsets in [first, end) were trimmed or replaced, or are to be overwritten, and are kept only for a reader. */
   isRemovalWaiting(first: number, end: number): boolean {
+    if (this.#copies.isAwaited(first, end)) return true;
     return this.#files.leaving.some(
       ({ base, nextOffset, isLeased }) => isLeased && base < end && nextOffset > first,
     );
@@ -454,18 +464,6 @@ export class Log {
   /** The first offset of the segment whose files are deleted next; undefined if none is being deleted. */
   get leavingOffset(): number | undefined {
     return this.#files.leaving[0]?.base;
-  }
-
-  /** Keeps the files of `segments` until the log is closed. @returns what releases those that end by an offset, or all */
-  #keep(segments: Segment[]): (offset?: number) => void {
-    for (const segment of segments) segment.lease();
-    const release = (offset = Number.POSITIVE_INFINITY) => {
-      while (segments[0] !== undefined && segments[0].nextOffset <= offset)
-        segments.shift()?.release();
-      if (segments.length === 0) this.#copies.delete(release);
-    };
-    this.#copies.add(release);
-    return release;
   }
 
   /**
@@ -503,6 +501,28 @@ export class Log {
    */
   rewrite(base: Offset, end: Offset, rewriting: Rewriting): Promise<number> {
     return this.#replacer.rewrite(base, end, rewriting, this.#refuseReplacing);
+  }
+
+  /**
+   * Compares the two ways to remove records among the offsets [first, end) of one segment. It reads only their frames.
+   * @throws as {@link rewrite}
+   */
+  planRemoval(first: number, end: number, removal: Removal): Promise<RemovalPlan> {
+    return this.#replacer.planRemoval({ first, end }, removal, this.#refuseReplacing);
+  }
+
+  /**
+   * Removes records among the offsets [first, end) of one segment in place; durable when it resolves. It needs feature
+   * level 26. No old files remain, so the state of the last durable checkpoint must not need these records.
+   *
+   * @returns false if the segment must be rewritten instead. Some of the records may be gone then, as after a rejection
+   * @throws as {@link rewrite}
+   */
+  async overwrite(first: number, end: number, removal: Removal): Promise<boolean> {
+    await this.#copies.passed(
+      (from, before) => removal.removed.nextFrom(Math.max(first, from)) < Math.min(end, before),
+    );
+    return await this.#replacer.overwrite({ first, end }, removal, this.#refuseReplacing);
   }
 
   /**
@@ -648,7 +668,7 @@ export class Log {
   async close(options: { readonly discardPending?: boolean } = {}): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    for (const release of this.#copies) release();
+    this.#copies.endAll();
     try {
       await this.#writer.close(options.discardPending === true);
     } finally {

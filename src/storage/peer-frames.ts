@@ -12,6 +12,7 @@ import {
   hasBatch,
   hasRecord,
   hasRun,
+  isOverwritten,
   newEnvelope,
   type RemovedRun,
   readHead,
@@ -45,7 +46,7 @@ export function toPeerFrames(
   return { firstOffset: first, frames };
 }
 
-/** Turns removed records that have a frame each into runs. The padded frames that an offline repair has written stay. */
+/** Turns removed records that have a frame each into runs. The placeholders of an offline repair stay. */
 export function joinRemoved(piece: StoredFrames): StoredFrames {
   if (piece.frames.every(hasRecord)) return piece;
   const parts: (Uint8Array | RemovedRun)[] = [];
@@ -55,7 +56,7 @@ export function joinRemoved(piece: StoredFrames): StoredFrames {
     const { appendTimeUs, bodyAt, count, isLastOfEntry: lastOfEntry, raftIndex } = envelope;
     const mark = { appendTimeUs, lastOfEntry, raftIndex };
     const last = parts.at(-1);
-    if (envelope.isRecord || bodyAt < data.length) parts.push(data);
+    if (envelope.isRecord || (bodyAt < data.length && !isOverwritten(data))) parts.push(data);
     else if (last === undefined || last instanceof Uint8Array)
       parts.push({ ...mark, offset, count });
     else parts[parts.length - 1] = { ...mark, offset: last.offset, count: last.count + count };

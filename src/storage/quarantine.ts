@@ -9,7 +9,7 @@
  */
 import { ProglogError } from "../base/errors.ts";
 import type { FileSystem } from "../platform/file-system.ts";
-import { isPadded } from "./frame.ts";
+import { isPlaceholder } from "./frame.ts";
 import { joinPath, parentOf } from "./layout.ts";
 import { HEADER_BYTES } from "./scan.ts";
 import type { SegmentParts } from "./segment-repair.ts";
@@ -105,7 +105,7 @@ async function paddedRanges(segment: SegmentParts): Promise<QuarantinedRange[]> 
   const ranges: QuarantinedRange[] = [];
   for await (const stored of walkStored(segment, await segment.store.size())) {
     for (const { bytes, count, firstOffset: first } of eachFrame(stored))
-      if (isPadded(bytes.subarray(HEADER_BYTES))) ranges.push({ first, end: first + count });
+      if (isPlaceholder(bytes.subarray(HEADER_BYTES))) ranges.push({ first, end: first + count });
   }
   return ranges;
 }

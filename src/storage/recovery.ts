@@ -13,6 +13,7 @@ import {
   type LogRecovery,
   type SegmentExtent,
 } from "./log-types.ts";
+import { finishRedo, readRedo } from "./redo-file.ts";
 import { HEADER_BYTES } from "./scan.ts";
 import { orClosed, Segment } from "./segment.ts";
 import {
@@ -67,6 +68,7 @@ export async function loadExtent(
   assertExtent(beforeGap);
   const { fs, dir } = options;
   const files = await listOrMake(fs, dir);
+  if (files.hasRedo) await finishRedo(fs, dir);
   const known = [...beforeGap.segments, ...extent.segments];
   const wanted = known.length > 0 ? known : emptyExtent(toOffset(0)).segments;
   const segments: Segment[] = [];
@@ -85,6 +87,7 @@ export async function loadExtent(
       const fileBytes = await sizeOf(segment, part);
       const indexBytes = segment.generation > 0 ? await segment.index.sizeIfThere() : 0;
       segment.found(sizeOfExtent(part), indexBytes);
+      segment.foundDead(part.deadBytes ?? 0);
       // Only of the last one: a closed segment may have zeros after its records.
       cutBytes = fileBytes - part.storeBytes;
       await segment.rest();
@@ -182,8 +185,9 @@ export const READ_ONLY_DEFAULTS = {
 export async function loadReadOnly(options: ReadOnlyOptions): Promise<LoadedLog> {
   const { check, syncedEnd = 0 } = options;
   const home = { ...options, isReadOnly: true };
-  const { stores, generations } = await listStores(options);
+  const { stores, generations, hasRedo } = await listStores(options);
   const segments = stores.map((base) => new Segment(home, base, generations.get(base)));
+  if (hasRedo) await showRedo(options, segments);
   const damaged: ProglogError[] = [];
   let rebuiltIndexes = 0;
   for (const [at, segment] of segments.slice(0, -1).entries()) {
@@ -216,6 +220,16 @@ export async function loadReadOnly(options: ReadOnlyOptions): Promise<LoadedLog>
     recovery = { ...recovery, cutBytes, stopped, unvouchedFrom };
   }
   return { segments, recovery: { ...recovery, rebuiltIndexes }, isNew: false };
+}
+
+/** Lets a reader that changes nothing see the segments as the next start will leave them. */
+export async function showRedo(
+  { fs, dir }: Pick<LogOptions, "fs" | "dir">,
+  segments: readonly Segment[],
+): Promise<void> {
+  const redo = await readRedo(fs, dir);
+  for (const { base, generation, store } of segments)
+    if (base === redo?.base && generation === redo.generation) store.patches = redo.patches;
 }
 
 async function listStores({ fs, dir }: ReadOnlyOptions): Promise<SegmentListing> {

@@ -10,6 +10,7 @@ import {
   indexName,
   joinPath,
   parseSegmentFileName,
+  REDO_NAME,
   type SegmentFileName,
   storeName,
 } from "./layout.ts";
@@ -27,6 +28,8 @@ export interface SegmentListing {
    */
   readonly generations: ReadonlyMap<number, number>;
   readonly names: readonly SegmentFileName[];
+  /** See `redo-file.ts`. */
+  readonly hasRedo: boolean;
 }
 
 /**
@@ -38,7 +41,8 @@ export async function listSegmentFiles(fs: FileSystem, dir: string): Promise<Seg
   const generations = new Map<number, number>();
   const indexes = new Set<Offset>();
   const names: SegmentFileName[] = [];
-  for (const name of await fs.list(dir)) {
+  const listed = await fs.list(dir);
+  for (const name of listed) {
     const found = parseSegmentFileName(name);
     if (found === undefined) continue;
     if (!Number.isSafeInteger(found.base)) {
@@ -53,7 +57,13 @@ export async function listSegmentFiles(fs: FileSystem, dir: string): Promise<Seg
   // Not every file system lists names in order.
   const ascending = (left: number, right: number) => left - right;
   const stores = [...generations.keys()].map(toOffset).sort(ascending);
-  return { stores, indexes: [...indexes].sort(ascending), generations, names };
+  return {
+    stores,
+    indexes: [...indexes].sort(ascending),
+    generations,
+    names,
+    hasRedo: listed.includes(REDO_NAME),
+  };
 }
 
 /** As {@link listSegmentFiles}; makes the log's directory when it is missing. */
@@ -61,7 +71,7 @@ export async function listOrMake(fs: FileSystem, dir: string): Promise<SegmentLi
   const found = await ifThere(listSegmentFiles(fs, dir));
   if (found !== undefined) return found;
   await fs.makeDir(dir);
-  return { stores: [], indexes: [], generations: new Map(), names: [] };
+  return { stores: [], indexes: [], generations: new Map(), names: [], hasRedo: false };
 }
 
 /**

@@ -7,9 +7,11 @@ import type { StoredFrames } from "./frame-run.ts";
 import type { LogFiles } from "./log-files.ts";
 import type { LogWriter } from "./log-writer.ts";
 import { copiedBatches } from "./peer-frames.ts";
-import { Segment, type SegmentHome } from "./segment.ts";
+import type { OffsetRange } from "./read-types.ts";
+import { leased, Segment, type SegmentHome } from "./segment.ts";
 import { removeSegments } from "./segment-index.ts";
 import type { SegmentList } from "./segment-list.ts";
+import { type Removal, type RemovalPlan, SegmentRemoval } from "./segment-overwrite.ts";
 import { damagedAt } from "./segment-repair.ts";
 import { hasBatchFrames } from "./segment-size.ts";
 import { SparseWriter } from "./sparse-writer.ts";
@@ -115,8 +117,8 @@ export function rewriteStopped(): ProglogError {
 }
 
 /**
- * Puts new files in the place of closed segments, one time after the other. The old files stay: they are those of the
- * last checkpoint.
+ * Changes written segments, one time after the other. Where it puts new files in their place, the old files stay: they are
+ * those of the last checkpoint.
  */
 export class SegmentReplacer {
   readonly #home: SegmentHome;
@@ -126,6 +128,8 @@ export class SegmentReplacer {
   readonly #turns = new Serial();
   /** Segments whose files only the checkpoint before the next one needs, in the order in which they were replaced. */
   replaced: readonly Segment[] = [];
+  /** Rises whenever records are overwritten. */
+  overwriteCount = 0;
 
   constructor(home: SegmentHome, segments: SegmentList, writer: LogWriter, files: LogFiles) {
     this.#home = home;
@@ -145,6 +149,41 @@ export class SegmentReplacer {
         if (!rewriting.mayReplace()) throw rewriteStopped();
       };
       return await this.#replace(old, refuse, write, rewriting.compresses);
+    });
+  }
+
+  /** See `Log.planRemoval`. @param refuse as in {@link rewrite} */
+  planRemoval(range: OffsetRange, removal: Removal, refuse: () => void): Promise<RemovalPlan> {
+    return this.#inSegment(range, removal, refuse, (work) => work.plan());
+  }
+
+  /** See `Log.overwrite`. @param refuse as in {@link rewrite} */
+  overwrite(range: OffsetRange, removal: Removal, refuse: () => void): Promise<boolean> {
+    return this.#inSegment(range, removal, refuse, (work, segment) =>
+      work.overwrite(async (patches) => {
+        const isKept = () => this.#segments.find(segment.base) === segment;
+        refuse();
+        if (!isKept() || !removal.mayReplace()) throw rewriteStopped();
+        await this.#files.overwrite(segment, patches, isKept);
+        this.overwriteCount += 1;
+      }),
+    );
+  }
+
+  #inSegment<T>(
+    range: OffsetRange,
+    removal: Removal,
+    refuse: () => void,
+    run: (work: SegmentRemoval, segment: Segment) => Promise<T>,
+  ): Promise<T> {
+    return this.#turns.run(async () => {
+      refuse();
+      await this.#writer.writtenUpTo(toOffset(range.end));
+      const segment = this.#segments.find(toOffset(range.first));
+      if (range.first < segment.base || range.end > segment.nextOffset) throw rewriteStopped();
+      const pace = (bytes: number) => removal.pace(bytes).then(refuse);
+      const work = new SegmentRemoval(segment, this.#files, range, { ...removal, pace });
+      return await leased([segment], () => run(work, segment));
     });
   }
 

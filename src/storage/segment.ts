@@ -1,7 +1,7 @@
 import { assert } from "../base/errors.ts";
 import { Serial } from "../base/serial.ts";
 import { KIB, type Offset, toOffset, toPosition } from "../base/units.ts";
-import type { FileSystem } from "../platform/file-system.ts";
+import type { File, FileSystem } from "../platform/file-system.ts";
 import { BatchCache } from "./batches/batch-cache.ts";
 import { type BlockCache, NO_BLOCK_CACHE } from "./block-cache.ts";
 import { Dirty } from "./dirty.ts";
@@ -11,6 +11,7 @@ import { decodeFrames, type FrameRun } from "./frame-run.ts";
 import type { ScrubStep } from "./index-check.ts";
 import { indexName, joinPath, storeName } from "./layout.ts";
 import type { SegmentExtent, SegmentInfo } from "./log-types.ts";
+import { bytesOfPatch, type Patch } from "./patches.ts";
 import { Quarantine } from "./quarantine.ts";
 import { giveBackReadBuffer, READ_BUFFER_BYTES, takeReadBuffer } from "./read-buffers.ts";
 import type { BatchLimits, FrameLimits, FrameRange, ScatteredLimits } from "./read-types.ts";
@@ -29,8 +30,9 @@ import { damagedAt, repairRange } from "./segment-repair.ts";
 import { EMPTY, EMPTY_WITH_BATCHES, grownBy, sizeOfExtent } from "./segment-size.ts";
 import { type BatchFrames, NO_BATCH_FRAMES, SparseReader } from "./sparse-reader.ts";
 import { Store } from "./store.ts";
-import { type StoredRuns, splitFrames } from "./stored-runs.ts";
+import { type PlacedRuns, splitFrames } from "./stored-runs.ts";
 import { DenseStretchFinder } from "./stretches.ts";
+import { Users } from "./users.ts";
 
 /** What the segments of a log share. */
 export interface SegmentHome {
@@ -91,8 +93,11 @@ export class Segment {
   isNamed = false;
   /** True when the files end after the written batches, without the rest of a failed write. */
   #isCut = true;
-  #leases = 0;
-  #idle: PromiseWithResolvers<void> | undefined;
+  /** See `SegmentExtent.deadBytes`. */
+  deadBytes = 0;
+  /** The reads that have begun since frames were last overwritten. */
+  reads = new Users();
+  readonly #leases = new Users();
 
   constructor(home: SegmentHome, base: Offset, generation = 0) {
     const { fs, dir, isReadOnly = false, batchCache = new BatchCache(0) } = home;
@@ -138,12 +143,34 @@ export class Segment {
     const { base, generation, nextOffset, appended } = this;
     const { batches, bytes: storeBytes } = appended;
     const sizes = { storeBytes, indexBytes: this.#indexBytes, ...(batches && { batches }) };
-    return { base, ...(generation > 0 && { generation }), nextOffset, ...sizes, isOpen };
+    return {
+      base,
+      ...(generation > 0 && { generation }),
+      nextOffset,
+      ...sizes,
+      ...this.#dead,
+      isOpen,
+    };
+  }
+
+  get #dead(): Pick<SegmentExtent, "deadBytes"> {
+    return this.deadBytes === 0 ? {} : { deadBytes: this.deadBytes };
+  }
+
+  /** At least so many bytes of the store are dead. */
+  foundDead(bytes: number): void {
+    this.deadBytes = Math.min(this.written.bytes, Math.max(this.deadBytes, bytes));
   }
 
   /** @param size {@link appended} or {@link written} */
   extentOf({ batches, records, bytes }: StoreSize): SegmentExtent {
-    const extent = { base: this.base, records, storeBytes: bytes, ...(batches && { batches }) };
+    const extent = {
+      base: this.base,
+      records,
+      storeBytes: bytes,
+      ...(batches && { batches }),
+      ...this.#dead,
+    };
     return this.generation === 0 ? extent : { ...extent, generation: this.generation };
   }
 
@@ -258,6 +285,7 @@ export class Segment {
     // The last frame of a sparse segment may cover later offsets too, so it keeps its size.
     this.appended = this.#sparse === undefined ? { records, bytes } : { ...this.written, records };
     this.written = this.appended;
+    this.deadBytes = Math.min(this.deadBytes, this.written.bytes);
   }
 
   get unwrittenBytes(): number {
@@ -300,16 +328,16 @@ export class Segment {
   }
 
   /** The stored frames from the one that covers `from`, up to a damaged one; at least one. @throws STORE_CORRUPT */
-  async readStored(from: Offset, bytesMax: number): Promise<StoredRuns> {
+  async readStored(from: Offset, bytesMax: number): Promise<PlacedRuns> {
     if (this.#sparse !== undefined) {
       const end = this.quarantine.readableEnd(from);
       const stored = await this.#sparse.readStored(from, bytesMax);
       return end === undefined ? stored : framesBefore(stored, end);
     }
     const limits = { bytesMax, recordsMax: Number.MAX_SAFE_INTEGER };
-    const { bytes } = await this.read(from, limits);
+    const { bytes, position = 0 } = await this.read(from, limits);
     const found = splitFrames(bytes, from);
-    if (found.ends.length > 0) return found;
+    if (found.ends.length > 0) return { ...found, position };
     throw damagedAt(from, this.store.path);
   }
 
@@ -426,27 +454,42 @@ export class Segment {
     }
   }
 
+  /** When it resolves, every reader gets these frames instead of those in the store. */
+  async showPatches(patches: readonly Patch[]): Promise<void> {
+    const earlier = this.reads;
+    this.store.patches = patches;
+    this.reads = new Users();
+    await earlier.idle();
+    this.batchCache.forget(this);
+    this.#scattered?.reset();
+  }
+
+  /** Writes the frames of {@link showPatches}. May be repeated. */
+  async writePatches(): Promise<void> {
+    for (const patch of this.store.patches ?? []) {
+      const write = (file: File) => file.write([bytesOfPatch(patch)], toPosition(patch.position));
+      await this.#writes.run(() => this.store.write(write));
+    }
+    this.store.patches = undefined;
+    this.#dirty.mark();
+  }
+
   /** The segment's files are not deleted until {@link Segment.release}. */
   lease(): void {
-    this.#leases += 1;
+    this.#leases.add();
   }
 
   release(): void {
-    this.#leases -= 1;
-    if (this.#leases > 0) return;
-    this.#idle?.resolve();
-    this.#idle = undefined;
+    this.#leases.remove();
   }
 
   get isLeased(): boolean {
-    return this.#leases > 0;
+    return this.#leases.count > 0;
   }
 
   /** Resolves when there are no leases; by then there may be new ones. */
-  async idle(): Promise<void> {
-    if (this.#leases === 0) return;
-    this.#idle ??= Promise.withResolvers();
-    await this.#idle.promise;
+  idle(): Promise<void> {
+    return this.#leases.idle();
   }
 
   get isOpen(): boolean {
@@ -472,12 +515,13 @@ export class Segment {
 }
 
 /** The frames that begin below `end`, of which there is at least one. */
-function framesBefore({ bytes, ends, offsets }: StoredRuns, end: number): StoredRuns {
+function framesBefore({ bytes, ends, offsets, position }: PlacedRuns, end: number): PlacedRuns {
   const count = Math.min(ends.length, offsets.findLastIndex((offset) => offset < end) + 1);
   return {
     bytes: bytes.subarray(0, ends[count - 1]),
     ends: ends.slice(0, count),
     offsets: offsets.slice(0, count + 1),
+    position,
   };
 }
 

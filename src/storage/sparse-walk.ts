@@ -11,7 +11,7 @@ import { eachFrame, type Place, type PlacedRuns, splitFrames } from "./stored-ru
 const WINDOW_BYTES = MIB;
 
 /** A corrupt length must not decide how much memory is taken, so a longer frame is verified in windows first. */
-const UNVERIFIED_BYTES_MAX = 8 * MIB;
+export const UNVERIFIED_BYTES_MAX = 8 * MIB;
 
 /**
  * The size of the frame at a place, if it may be read as a whole.

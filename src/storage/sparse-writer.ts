@@ -15,6 +15,7 @@ import {
   readHead,
   singleFrame,
 } from "./frame.ts";
+import { withoutPadding } from "./overwritten-frames.ts";
 import { HEADER_BYTES } from "./scan.ts";
 import type { Segment } from "./segment.ts";
 import { eachFrame, type StoredRuns } from "./stored-runs.ts";
@@ -86,7 +87,7 @@ export class SparseWriter {
     const isWhole = firstOffset === this.nextOffset && endOffset === end && removed.size === 0;
     if (isWhole && batch.codec !== UNCOMPRESSED && this.#builder !== undefined) {
       this.#stepBytes += bytes.length;
-      return this.#keep(singleFrame(bytes, firstOffset));
+      return this.#keep(singleFrame(withoutPadding(bytes, firstOffset), firstOffset));
     }
     const frames = expandBatch(decodeBatchFrame(frame), this.nextOffset, end);
     await this.#addAll(frames, { ...selection, isRemoved: (offset) => removed.has(offset) });

@@ -1,6 +1,8 @@
 import { platformCode } from "../base/errors.ts";
 import { toPosition } from "../base/units.ts";
+import type { File } from "../platform/file-system.ts";
 import { diskFailed, storeCorrupt } from "./errors.ts";
+import { type Patch, patchedFile } from "./patches.ts";
 import {
   type FileScan,
   type FileScanOptions,
@@ -15,6 +17,14 @@ const ZERO_CHUNK_BYTES = 64 * 1024;
 
 /** The file of a segment's frames; see `scan.ts` for the format. */
 export class Store extends SegmentFile {
+  /** The frames that reads get in the place of those in the file, which may be torn. */
+  patches: readonly Patch[] | undefined;
+
+  override read<T>(work: (file: File) => Promise<T>): Promise<T> {
+    const { patches } = this;
+    return super.read(patches === undefined ? work : (file) => work(patchedFile(file, patches)));
+  }
+
   /** @throws STORE_CORRUPT when the disk cannot read it, or when it is not there */
   size(): Promise<number> {
     return this.#checked(() => this.read((file) => file.size()));

@@ -118,7 +118,7 @@ test("any cut, any flipped bit and anything behind it is damage", () => {
 
 test("a checkpoint of another version is refused, not taken for damage", () => {
   const body = encodeCheckpoint(CHECKPOINT).slice(0, -4);
-  body[8] = 6;
+  body[8] = 7;
   assert.throws(() => decodeCheckpoint(sealed(body), PATH), {
     reason: "DATA_DIR_INVALID",
     message: 'Cannot read "topics/7/checkpoint": it was written by a newer version of proglog',

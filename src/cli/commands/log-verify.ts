@@ -11,9 +11,10 @@ import {
   type RemovedRun,
 } from "../../storage/frame.ts";
 import { compareIndex } from "../../storage/index-check.ts";
-import { joinPath, storeName, topicDir } from "../../storage/layout.ts";
+import { joinPath, REDO_NAME, storeName, topicDir } from "../../storage/layout.ts";
 import { Log } from "../../storage/log.ts";
 import { writeMarker } from "../../storage/quarantine.ts";
+import { finishRedo } from "../../storage/redo-file.ts";
 import { HEADER_BYTES, RECORD_BYTES_MAX } from "../../storage/scan.ts";
 import { Segment } from "../../storage/segment.ts";
 import { ENTRY_BYTES, listSegmentFiles, type StoreSize } from "../../storage/segment-index.ts";
@@ -26,6 +27,7 @@ import {
   openDirectory,
   storeBytes,
   takeDirectory,
+  topicIds,
 } from "../offline/data-directory.ts";
 import type { Finding, Fix } from "../offline/findings.ts";
 import { verifyDirectory, verifyLiveDirectory } from "../offline/verify-directory.ts";
@@ -161,13 +163,17 @@ export async function* repairDirectory(
   directory: DataDirectory,
   doesQuarantine: boolean,
 ): AsyncGenerator<{ readonly finding: Finding; readonly done: string | undefined }> {
+  const { fs } = directory;
+  // The next start would otherwise write its frames into files that have changed.
+  for (const dir of (await topicIds(directory)).map(topicDir))
+    if (await fs.exists(joinPath(dir, REDO_NAME))) await finishRedo(fs, dir);
   // All findings first: the log must not change while it is read.
   const findings: Finding[] = [];
   const counts = { segments: 0, records: 0, bytes: 0 };
   for await (const finding of verifyDirectory(directory, counts)) findings.push(finding);
   for (const finding of findings) {
     const { fix, topicId } = finding;
-    const log = { fs: directory.fs, dir: topicId === undefined ? "" : topicDir(topicId) };
+    const log = { fs, dir: topicId === undefined ? "" : topicDir(topicId) };
     let done: string | undefined;
     if (fix?.kind === "index" || fix?.kind === "tail") done = await mend(log, directory.kind, fix);
     else if (fix?.kind === "frame" && doesQuarantine) done = await quarantineFrame(log, fix);

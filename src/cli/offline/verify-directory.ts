@@ -28,6 +28,7 @@ import {
   type LogRecovery,
 } from "../../storage/log-types.ts";
 import { readNodeFile } from "../../storage/node-file.ts";
+import { showRedo } from "../../storage/recovery.ts";
 import {
   type FrameCheck,
   HEADER_BYTES,
@@ -60,7 +61,7 @@ interface VerifyLogOptions {
 /** Reads every frame and every index entry of a log. Changes nothing. */
 async function* verifyLog(options: VerifyLogOptions): AsyncGenerator<Finding> {
   const { fs, dir, extent } = options;
-  const { stores, indexes, generations } = await listSegmentFiles(fs, dir);
+  const { stores, indexes, generations, hasRedo } = await listSegmentFiles(fs, dir);
   for (const base of indexes.filter((index) => !stores.includes(index))) {
     const { path } = new Segment({ fs, dir, isReadOnly: true }, base).index;
     yield { severity: "note", file: path, what: "the index has no segment file" };
@@ -81,6 +82,7 @@ async function* verifyLog(options: VerifyLogOptions): AsyncGenerator<Finding> {
       part === undefined || part.records === 0 ? generations.get(base) : part.generation;
     const segment = new Segment({ fs, dir, isReadOnly: true }, base, generation);
     try {
+      if (hasRedo) await showRedo(options, [segment]);
       const synced = extent && (part === undefined ? EMPTY : sizeOfExtent(part));
       yield* segment.generation > 0
         ? verifySparse(segment, { synced, nextBase: stores[place + 1] }, options.counts)

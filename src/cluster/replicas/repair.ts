@@ -180,7 +180,7 @@ export class ReplicaRepair implements RecordRepair {
   async #overwrite(range: OffsetRange): Promise<void> {
     await this.#log.written();
     const segment = this.#segmentOf(range.firstOffset);
-    if (segment.isSparse) return await this.#rewrite(range.firstOffset);
+    if (segment.needsRewrite) return await this.#rewrite(range.firstOffset);
     for (let margin = 0; ; margin = margin === 0 ? FIRST_MARGIN : margin * 4) {
       const wide = {
         firstOffset: Math.max(segment.firstOffset, range.firstOffset - margin),
@@ -262,7 +262,7 @@ export class ReplicaRepair implements RecordRepair {
     }
   }
 
-  #segmentOf(offset: number): OffsetRange & { readonly isSparse: boolean } {
+  #segmentOf(offset: number): OffsetRange & { readonly needsRewrite: boolean } {
     const found = this.#log
       .segments()
       .find(({ base, nextOffset }) => offset >= base && offset < nextOffset);
@@ -270,7 +270,7 @@ export class ReplicaRepair implements RecordRepair {
     return {
       firstOffset: found.base,
       endOffset: found.nextOffset,
-      isSparse: found.generation !== undefined,
+      needsRewrite: found.generation !== undefined || found.deadBytes !== undefined,
     };
   }
 }

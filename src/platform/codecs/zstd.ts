@@ -14,9 +14,12 @@ export function withoutEmptyFrame(bytes: Uint8Array): Uint8Array | undefined {
 export const decodeStandardZstd: StrictDecoder = ({ exports }, start, end, capacity) =>
   exports.decodeZstdFrame(start, end - start, end, capacity);
 
-/** Compresses `bytes` into one frame at level 1. The caller owns the result. */
-export function compressZstd(bytes: Uint8Array): Uint8Array {
+/** Compresses `bytes` into one frame. The caller owns the result. */
+export function compressZstd(bytes: Uint8Array, level = 1): Uint8Array {
   // The runtimes append an empty frame to a result that exactly fills a chunk, so the chunk is larger than any result.
   const chunkSize = KIB + bytes.length + Math.floor(bytes.length / 128);
-  return zstdCompressSync(bytes, { chunkSize, params: { [constants.ZSTD_c_compressionLevel]: 1 } });
+  return zstdCompressSync(bytes, {
+    chunkSize,
+    params: { [constants.ZSTD_c_compressionLevel]: level },
+  });
 }

@@ -79,8 +79,15 @@ export class BatchBuilder {
   }
 }
 
-/** @param frames the first and the last have a record */
-export function buildBatchFrame(frames: readonly FrameBatch[], frameBytes: number): FrameBatch {
+/**
+ * @param frames at least one has a record
+ * @param level of zstd
+ */
+export function buildBatchFrame(
+  frames: readonly FrameBatch[],
+  frameBytes: number,
+  level?: number,
+): FrameBatch {
   const neededBytes = 2 * frameBytes + BATCH.recordsAt + frames.length * RECORD_OVERHEAD_BYTES_MAX;
   workspace ??= Buffer.alloc(WORKSPACE_BYTES);
   const memory = neededBytes > workspace.length ? Buffer.alloc(neededBytes) : workspace;
@@ -90,21 +97,22 @@ export function buildBatchFrame(frames: readonly FrameBatch[], frameBytes: numbe
     bytes: { length: recordBytes },
   } = records;
   const { firstOffset } = elementAt(frames, 0);
-  const endOffset = elementAt(frames, frames.length - 1).firstOffset + 1;
+  const last = elementAt(frames, frames.length - 1);
+  const endOffset = last.firstOffset + last.count;
 
   const plain = memory.subarray(
     recordBytes,
-    writeBatch(memory, recordBytes, records, count, endOffset),
+    writeBatch(memory, recordBytes, records, count, endOffset, firstOffset),
   );
   const body = plain.subarray(BATCH.recordsAt);
   const header = { baseTimeMs: Number(plain.readBigInt64BE(BATCH.baseTimeAt)), count };
   const converted = convertRecords(header, body, DECLARED_BYTES_MAX, allocateScratch);
-  const compressed = compressZstd(body);
+  const compressed = compressZstd(body, level);
   const head = {
     count: endOffset - firstOffset,
     recordBytes,
     bodyBytes: body.length,
-    supplement: encodeSupplement(spans, records, converted.records),
+    supplement: encodeSupplement(spans, records, converted.records, level),
     kafkaBytes: BATCH.recordsAt + compressed.length,
   };
   const batch = encodeStoredBatch(head, (kafka) => writeWithBody(kafka, plain, compressed, ZSTD));

@@ -11,7 +11,14 @@ import { messageOf, type ProglogError } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
 import { KIB, toOffset } from "../../base/units.ts";
 import { storeCorrupt } from "../errors.ts";
-import { type EntryMark, encodeBatch, encodeRun, newEnvelope, readHead } from "../frame.ts";
+import {
+  type EntryMark,
+  encodeBatch,
+  encodeRun,
+  isOverwritten,
+  newEnvelope,
+  readHead,
+} from "../frame.ts";
 import type { FrameLimits } from "../read-types.ts";
 import type { PlacedRecords } from "../record-layout.ts";
 import { HEADER_BYTES } from "../scan.ts";
@@ -75,7 +82,10 @@ export function batchFrameOf(
     return undefined;
   const { appendTimeUs, bodyAt, count, isLastOfEntry: lastOfEntry, raftIndex } = envelope;
   try {
-    const batch = readStoredBatch(body ?? bytes.subarray(bodyAt));
+    const batch = readStoredBatch(
+      body ?? bytes.subarray(bodyAt),
+      isOverwritten(bytes, HEADER_BYTES),
+    );
     return {
       firstOffset,
       endOffset: firstOffset + count,

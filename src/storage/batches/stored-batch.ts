@@ -4,7 +4,7 @@
  *     [offset count][bytes of the records in our format][bytes of Kafka's records when decompressed]
  *     [length of the supplement][supplement: see `supplement.ts`][Kafka's batch: see `kafka-format.ts`]
  *
- * The numbers are varints. Kafka's batch has no producer. Its first and last offset have a record. A batch that the server
+ * The numbers are varints. Kafka's batch has no producer. Its offset deltas count from the first offset. A batch that the server
  * has built has a supplement. A producer's has one only if it adds marks, and then has the base offset -1. Other base offsets
  * have no meaning.
  */
@@ -56,14 +56,23 @@ export function decodedBytesOf(batch: Pick<StoredBatch, "recordBytes" | "recordC
   return batch.recordBytes + batch.recordCount * DECODED_RECORD_BYTES;
 }
 
-/** Locates the parts of a batch, without decompressing it. @throws MalformedBytesError */
-export function readStoredBatch(bytes: Uint8Array): StoredBatch {
+/**
+ * Locates the parts of a batch, without decompressing it.
+ * @param isPadded other bytes may follow it
+ * @throws MalformedBytesError
+ */
+export function readStoredBatch(bytes: Uint8Array, isPadded = false): StoredBatch {
   const reader = new ByteReader(bytes);
   const [count, recordBytes, bodyBytes] = [reader.varint(), reader.varint(), reader.varint()];
   const supplement = reader.sized();
-  const kafka = reader.raw(reader.remaining);
-  if (kafka.length < BATCH.recordsAt) throw new MalformedBytesError("A stored batch is truncated");
-  const view = viewOf(kafka);
+  const rest = reader.raw(reader.remaining);
+  if (rest.length < BATCH.recordsAt) throw new MalformedBytesError("A stored batch is truncated");
+  const view = viewOf(rest);
+  if (isPadded) {
+    const paddingBytes = rest.length - BATCH.leaderEpochAt - view.getUint32(BATCH.lengthAt);
+    if (paddingBytes < 0) throw new MalformedBytesError("A stored batch is truncated");
+    return readStoredBatch(bytes.subarray(0, bytes.length - paddingBytes));
+  }
   const codec = view.getInt16(BATCH.attributesAt) & CODEC_MASK;
   const recordCount = view.getInt32(BATCH.countAt);
   const isCountValid =
@@ -78,7 +87,7 @@ export function readStoredBatch(bytes: Uint8Array): StoredBatch {
     recordBytes,
     bodyBytes,
     supplement,
-    kafka,
+    kafka: rest,
     codec,
     isBuilt: supplement.length > 0 && view.getInt32(BATCH.baseOffsetAt) >= 0,
     recordCount,

@@ -38,6 +38,7 @@ export function encodeSupplement(
   spans: readonly Span[],
   originals: RecordSpans,
   converted: RecordSpans,
+  level?: number,
 ): Uint8Array {
   const writer = writeSpans(spans);
   for (let at = 0; at < originals.count; at += 1) {
@@ -46,7 +47,7 @@ export function encodeSupplement(
     const common = commonPrefixLength(original, result);
     writer.varint(result.length - common).sized(original.subarray(common));
   }
-  return compressZstd(writer.bytes);
+  return compressZstd(writer.bytes, level);
 }
 
 /**

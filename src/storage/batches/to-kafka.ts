@@ -21,8 +21,8 @@ export function writeBatch(
   run: PlacedRecords,
   count: number,
   endOffset: number,
+  baseOffset = run.offsets[0] ?? 0,
 ): number {
-  const baseOffset = run.offsets[0] ?? 0;
   let at = start + BATCH.recordsAt;
   let baseTimeMs = 0;
   let maxTimeMs = 0;

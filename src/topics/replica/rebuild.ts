@@ -2,7 +2,13 @@ import { hasReason, type ProglogError } from "../../base/errors.ts";
 import { toOffset } from "../../base/units.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { storeCorrupt } from "../../storage/errors.ts";
-import { checkFrame, type DecodedRecord, decodeRecord, isGuessed } from "../../storage/frame.ts";
+import {
+  checkFrame,
+  type DecodedRecord,
+  decodeRecord,
+  isOverwritten,
+  isPlaceholder,
+} from "../../storage/frame.ts";
 import { Log } from "../../storage/log.ts";
 import type { LogExtent, SegmentExtent, SegmentInfo } from "../../storage/log-types.ts";
 import { HEADER_BYTES } from "../../storage/scan.ts";
@@ -30,7 +36,7 @@ interface Rebuilt {
   readonly deletionsEnd: number;
   /** The end of the removed records that only copies follow; 0 if there are none. They may have been copies too. */
   readonly erasedEnd: number;
-  /** The end of the last sparse segment with removed records, which compaction may have written; 0 if there is none. */
+  /** The end of the last sparse or overwritten segment with removed records, which compaction may have written; 0 if there is none. */
   readonly compactedEnd: number;
   /** Why the frames end there, when they end in damage, or do not say what they are of. */
   readonly damage: ProglogError | undefined;
@@ -75,12 +81,12 @@ async function readEntries(log: Log, lastIndex: number): Promise<Rebuilt> {
   try {
     for await (const { offset, data } of log.scan(log.firstOffset)) {
       const record = decodeRecord(data, offset);
-      if (isGuessed(record, data.length)) guessed = record;
+      if (isPlaceholder(data)) guessed = record;
       if (record.raftIndex > lastIndex) {
         next = record;
         break;
       }
-      sum.add(record, data.length);
+      sum.add(record, data);
       if (record.kind === "record" && !isCopy(record.body)) keptEnd = offset + 1;
       else if (record.kind === "removed") removedEnd = offset + 1;
       if (isMarkedTombstone(record.body)) deletionsEnd = offset + 1;
@@ -138,7 +144,7 @@ class Sum {
     this.#whole = { closed: 0, last: this.#open() };
   }
 
-  add(record: DecodedRecord, dataBytes: number): void {
+  add(record: DecodedRecord, data: Uint8Array): void {
     if (this.#records > 0 && this.#segments.has(record.offset)) {
       this.#closed.push(this.#open());
       this.#base = record.offset;
@@ -146,10 +152,10 @@ class Sum {
       this.#bytes = 0;
     }
     this.#records += 1;
-    this.#bytes += HEADER_BYTES + dataBytes;
+    this.#bytes += HEADER_BYTES + data.length;
     if (record.appendTimeUs < (this.last?.appendTimeUs ?? 0)) this.timeResets.push(record.offset);
     this.last = record;
-    if (record.kind === "removed" && this.#generation !== undefined)
+    if (record.kind === "removed" && (this.#generation !== undefined || isOverwritten(data)))
       this.#compactedEnd = this.#segments.get(this.#base)?.nextOffset ?? 0;
     if (!record.lastOfEntry) return;
     this.lastWhole = record;
