@@ -16,10 +16,13 @@ test("compaction", async () => {
   const serve =
     "proglog serve --data-dir data --retention-interval 1s 2>log &\n" +
     "until proglog topic list >topics 2>&1; do sleep 0.2; done\n";
-  const recipes = ["compaction", "at-once"].map((name) => recipe("operations/compaction", name));
+  const atOnce = `proglog topic update positions --compaction-max-lag 1s
+proglog produce positions --key truck-8 -m 51.9,4.5
+proglog produce positions --key truck-8 --delete
+`;
   const end = `while proglog consume positions --format '%v\\n' | grep , >values; do sleep 0.5; done
 proglog consume positions --format 'left %o\\n'`;
-  const output = await follow(serve + recipes.join("") + end);
+  const output = await follow(serve + recipe("operations/compaction", "compaction") + atOnce + end);
   assert.match(output, /^compacted +0 records removed, /m);
   assert.deepEqual(output.match(/^left .*$/gm), ["left 2", "left 4"]);
 });

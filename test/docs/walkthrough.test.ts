@@ -24,13 +24,14 @@ test("the README's commands print what it shows", async (t) => {
   await shell.follow(examples);
 });
 
-test("the page on prefixes, lists and deletion prints what it shows", async (t) => {
+test("the pages on prefixes, lists and deletion print what they show", async (t) => {
   const shell = await Walkthrough.start();
   t.after(() => shell.close());
   await shell.run("export PROGLOG_SERVER=127.0.0.1:8400");
   await shell.run("proglog serve --listen $PROGLOG_SERVER >log 2>&1 &");
   await shell.expect("proglog topic list >/dev/null", [], true);
-  await shell.follow(readFileSync("docs/concepts/key-streams.md", "utf8"));
+  for (const page of ["key-streams", "deletion"])
+    await shell.follow(readFileSync(`docs/concepts/${page}.md`, "utf8"));
 });
 
 test("the tutorial works from the first append to the failover", async (t) => {
