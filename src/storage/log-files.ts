@@ -8,7 +8,7 @@ import type { LogExtent, LogOptions, SegmentExtent } from "./log-types.ts";
 import type { LogWriter } from "./log-writer.ts";
 import { OpenSegments } from "./open-segments.ts";
 import type { Patch } from "./patches.ts";
-import { writeRedo } from "./redo-file.ts";
+import { removeRedo, writeRedo } from "./redo-file.ts";
 import { leased, type Segment } from "./segment.ts";
 
 /** Creates, writes, syncs and deletes the files of a log's segments, and syncs their directory. */
@@ -151,9 +151,9 @@ export class LogFiles {
   ): Promise<void> {
     const { base, generation, store } = segment;
     const path = joinPath(this.#dir, REDO_NAME);
-    const removeRedo = () =>
+    const endRedo = () =>
       this.#writer.withSpace(`delete "${path}"`, async () => {
-        await this.#fs.remove(path);
+        await removeRedo(this.#fs, this.#dir);
         this.directoryChanged();
         await this.#syncDirectory();
       });
@@ -164,7 +164,7 @@ export class LogFiles {
       this.directoryChanged();
       await this.#syncDirectory();
     } catch (error) {
-      await removeRedo();
+      await endRedo();
       throw error;
     }
     await segment.showPatches(patches);
@@ -173,7 +173,7 @@ export class LogFiles {
       await segment.writePatches().finally(() => this.touch(segment));
       await this.#syncSegments([segment]);
     });
-    await removeRedo();
+    await endRedo();
   }
 
   /**

@@ -7,7 +7,7 @@
  *     [CRC-32 of all before: u32]
  */
 import { ByteReader, ByteWriter, bytesEqual, MalformedBytesError, readU32 } from "../base/bytes.ts";
-import { ifThere, madeByNewer } from "../base/errors.ts";
+import { ifThere, isFatal, madeByNewer } from "../base/errors.ts";
 import { MIB, type Offset, toOffset, toPosition } from "../base/units.ts";
 import { crc32 } from "../platform/crc32.ts";
 import type { File, FileSystem } from "../platform/file-system.ts";
@@ -81,8 +81,24 @@ export async function finishRedo(fs: FileSystem, dir: string): Promise<void> {
       await file.sync();
     });
   }
-  await fs.remove(path);
+  await removeRedo(fs, dir);
   await fs.syncDir(dir);
+}
+
+/** Deletes the file, but does not sync its directory. If another program prevents that, as one can on Windows, it empties it. */
+export async function removeRedo(fs: FileSystem, dir: string): Promise<void> {
+  const path = joinPath(dir, REDO_NAME);
+  try {
+    await fs.remove(path);
+  } catch (error) {
+    if (isFatal(error)) throw error;
+    const held = await ifThere(fs.open(path, { mode: "write" }));
+    if (held === undefined) return;
+    await closing(held, async (file) => {
+      await file.truncate(0);
+      await file.sync();
+    });
+  }
 }
 
 function decodeRedo(bytes: Uint8Array, path: string): Redo | undefined {

@@ -9,8 +9,11 @@ import { repairDirectory } from "../../src/cli/commands/log-verify.ts";
 import { openDirectory } from "../../src/cli/offline/data-directory.ts";
 import { diskFileSystem } from "../../src/platform/disk-file-system.ts";
 import { writeCheckpoint } from "../../src/storage/checkpoint.ts";
-import { decodeRecord } from "../../src/storage/frame.ts";
+import { decodeRecord, overwriteFrame } from "../../src/storage/frame.ts";
+import { REDO_NAME } from "../../src/storage/layout.ts";
 import { Log } from "../../src/storage/log.ts";
+import { patchOf } from "../../src/storage/patches.ts";
+import { writeRedo } from "../../src/storage/redo-file.ts";
 import { runCli } from "../support/in-process/cli.ts";
 import { flipByte, LogDirectory, NUMBERED, SEGMENT_RECORDS } from "./support/log-directory.ts";
 import { refusal, StubServer } from "./support/stub-server.ts";
@@ -34,6 +37,23 @@ test("a directory that holds no log is refused, with what is wrong about it", as
   for (const verb of ["inspect", "verify"]) {
     assert.equal((await runCli(["log", verb, directory.dir])).code, 1);
   }
+});
+
+test("a frame that a crash has torn while it was overwritten is no damage, and repair completes it", async () => {
+  const topic = await directory.writeTopic();
+  const before = await directory.findings();
+  const stored = await readFile(topic.store(0));
+  const frame = overwriteFrame(stored.subarray(0, 8 + stored.readUInt32LE()), toOffset(0));
+  assert.ok(frame !== undefined);
+  await writeRedo(topic.fs, "", { base: toOffset(0), generation: 0, patches: [patchOf(frame, 0)] });
+  stored.set(frame.subarray(0, 12));
+  await writeFile(topic.store(0), stored);
+  assert.deepEqual(await directory.findings(), before);
+
+  for await (const _ of repairDirectory(await openDirectory(directory.dir), true));
+  assert.equal(await topic.fs.exists(REDO_NAME), false);
+  stored.set(frame);
+  assert.deepEqual(await readFile(topic.store(0)), stored);
 });
 
 test("a log without a fault has no findings, and verify exits with 0", async () => {

@@ -16,6 +16,7 @@ import { SimClock, settle } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { rebuildExtent } from "../../src/topics/replica/rebuild.ts";
 import { readBatches } from "../kafka/support/batches.ts";
+import { collect } from "../support/collect.ts";
 import { makeRandom } from "../support/prng.ts";
 import {
   appendBodies,
@@ -55,7 +56,7 @@ async function simulated(layout: Layout, entryCount?: number) {
 const deadBytesOf = (log: Log) => log.segments()[0]?.deadBytes ?? 0;
 
 async function storedFrames(log: Log): Promise<Uint8Array[]> {
-  const pieces = await Array.fromAsync(log.stored({ firstOffset: 0, endOffset: log.nextOffset }));
+  const pieces = await collect(log.stored({ firstOffset: 0, endOffset: log.nextOffset }));
   return pieces.flatMap(({ frames }) => frames);
 }
 
@@ -254,6 +255,14 @@ test("a frame that a full disk has torn is read from memory until it can be comp
   fs.crash(0);
   const next = await Log.openAt(optionsOf(fs.reopen()), extent);
   assert.deepEqual(await READERS.scan(next), without(records, [5, 30]));
+});
+
+test("a redo file that another program holds open is emptied", async () => {
+  const { fs, log, overwrite } = await simulated("built");
+  fs.failNext({ op: "remove", path: /overwriting/, times: 1_000 }, "EBUSY");
+  assert.ok(await overwrite([5]));
+  assert.ok(await overwrite([6]));
+  assert.deepEqual([fs.sizes().get(REDO), log.isDiskFull], [0, false]);
 });
 
 test("a trim can free a full disk while a frame of its segment is torn", async () => {
