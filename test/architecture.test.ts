@@ -378,14 +378,13 @@ const UNFILTERED_READERS = {
   "service/log/positions.ts": "It finds the offset of a time, and returns no record.",
   "service/log/selection.ts": "It finds the offset of a time, and returns no record.",
   "service/log/stable-offset.ts": "It finds the keys for which a read must wait.",
-  "topics/cleanup/compactor.ts": "It rewrites files, and consults the aborted ranges itself.",
+  "topics/cleanup/pass.ts": "The rules of the cleaner decide about all records in the files.",
   "topics/delivery/releaser.ts": "A delayed record can become due behind an open transaction.",
   "topics/jobs/erased-jobs.ts":
     "A job can follow an open transaction. It only tests whether a record exists.",
   "topics/key-versions.ts": "A key's version can follow an open transaction. It returns no record.",
   "cluster/transactions/key-calls.ts":
     "It finds the time of a committed record, and returns no record.",
-  "topics/erasure/key-eraser.ts": "It rewrites files, which also have aborted records.",
   "topics/delivery/job-locator.ts":
     "A job can follow an open transaction. It returns only committed records.",
   "topics/jobs/postponed-erasure.ts":
@@ -397,8 +396,6 @@ const UNFILTERED_READERS = {
   "topics/partition-handle.ts":
     "It provides the view, and compares retries with their first attempts.",
   "topics/topics.ts": "It declares the view.",
-  "topics/erasure/aborted-eraser.ts": "It finds the aborted records that the files still have.",
-  "topics/erasure/trimmed-eraser.ts": "It finds the trimmed records that a file still has.",
   "topics/delivery/deleted-originals.ts":
     "A delayed record can follow an open transaction. It returns no record.",
   "topics/backup/stable-state.ts": "It finds the due copies that a backup omits.",
@@ -406,8 +403,7 @@ const UNFILTERED_READERS = {
 
 test("only the listed files read a topic without the filter of transactions", async () => {
   const view = /\b(uncommitted|withKafkaOpen|jobReader)\b(?! [a-z])/;
-  const files =
-    /\b(log|recent)\.read(Run|Frames|Batches|Entry|One)\(|\b(log|machine)\.stored\(|\breadPiece\(this\.#topic/;
+  const files = /\b(log|recent)\.read(Run|Frames|Batches|Entry|One)\(|\b(log|machine)\.stored\(/;
   const found = [...(await sources())]
     .filter(([path]) => !/^(gen|storage)\//.test(path))
     .filter(([, text]) => [view, files].some((pattern) => pattern.test(withoutComments(text))))

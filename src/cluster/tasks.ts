@@ -8,10 +8,10 @@
 
 import type { ControlLoop } from "./control/control-loop.ts";
 import { announceReplicationFactors } from "./control/replication-factors.ts";
+import { WORKER_SIZE_FACTORS } from "./maintenance/cleaner-workers.ts";
 import { KeyIndexer } from "./maintenance/key-indexer.ts";
 import { OVERDUE_CHECK_MS } from "./maintenance/overdue.ts";
 import type { ReplicaHealth } from "./maintenance/replica-health.ts";
-import { WORKER_SIZE_FACTORS } from "./maintenance/retention.ts";
 import { scrubberOf } from "./maintenance/scrubber.ts";
 import { StreamExpiry } from "./maintenance/stream-expiry.ts";
 import type { NodeView } from "./node-view.ts";
@@ -68,13 +68,13 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
         if (node.clockWatch.isTrusted) producers.forgetIdle(withProducers(), node.errors);
       }),
       task("apply retention", cleanup, () => retention.trimAll()),
-      task("plan compaction", cleanup, () => retention.planCompaction()),
+      task("plan compaction", cleanup, () => retention.planner.planCompaction()),
       ...WORKER_SIZE_FACTORS.map((factor) =>
         task("compact topics", { ...rewriting, canHurry: true }, () =>
-          retention.compactAll(factor),
+          retention.workers.cleanAll(factor),
         ),
       ),
-      task("compress segments", rewriting, () => retention.compressAll()),
+      task("compress segments", rewriting, () => retention.workers.compressAll()),
       task("pack finished producers", every(SWEEP_MS), () =>
         producers.packFinished(withProducers(), node.errors),
       ),

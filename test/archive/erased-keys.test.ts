@@ -168,7 +168,7 @@ test("a part that is repaired after an erasure is exact only for later times", a
 });
 
 test("the backup of a stopped server lacks the erased records that its files still have", async (t) => {
-  t.mock.method(KeyEraser.prototype, "run", async () => {});
+  t.mock.method(KeyEraser.prototype, "begin", async () => undefined);
   const { node, fs, clock } = await startNode({ settings: SETTINGS });
   await node.topics.create("t", ERASING);
   const records = [{ key: "ann", value: "secret" }, { key: "bob", value: "1" }, { key: "ann" }];

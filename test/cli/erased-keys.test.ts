@@ -59,7 +59,7 @@ test("the offline tools return no erased record, whether or not the files were r
   const valuesOf = async (topic: string) =>
     (await run(`consume ${topic}`)).match(/secret|kept|new/g);
   for (const name of ["rewritten", "pending", "lost"]) {
-    if (name === "pending") t.mock.method(KeyEraser.prototype, "run", async () => {});
+    if (name === "pending") t.mock.method(KeyEraser.prototype, "begin", async () => undefined);
     const data = join(dir, name);
     const topicDir = await writeStopped(data, name !== "lost");
     await run(`log verify ${data}`);
@@ -130,8 +130,8 @@ test("an import leaves out a key's erased records if its tombstone was compacted
   await cluster.clock.advance(lagMs);
   // After a restart, they have no entries to send, so the third server copies their files.
   for (const name of ["a", "b"]) await cluster.stop(name);
-  t.mock.method(Compactor.prototype, "run", async () => {});
-  t.mock.method(KeyEraser.prototype, "run", async () => {});
+  t.mock.method(Compactor.prototype, "begin", async () => undefined);
+  t.mock.method(KeyEraser.prototype, "begin", async () => undefined);
   const starts = ["a", "b", "c"].map((name) => cluster.begin(name, options));
   await Promise.all(starts.map((start) => cluster.run(start)));
   await cluster.clock.advance(lagMs);

@@ -54,8 +54,8 @@ const PARTITION_WORK: Record<string, (replica: LocalReplica) => void> = {
     void handle.produce({ records: [toBody({ key: "k", value: undefined })] });
   },
   "the erasure of keys": ({ handle, machine }) => {
-    const run = { value: () => Promise.reject(ASSERTION) };
-    Object.defineProperties(machine.keyEraser, { isDue: { value: true }, run });
+    const begin = { value: () => Promise.reject(ASSERTION) };
+    Object.defineProperties(machine.keyEraser, { isDue: { value: true }, begin });
     void handle.update({ eraseDeletedKeys: 1 }, []);
   },
   "the indexing of keys": ({ handle, machine }) => {

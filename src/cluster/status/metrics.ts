@@ -162,15 +162,15 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
   ),
   proglog_compaction_removed_records_total: counter(
     "Records that compaction has removed from replicas on this server.",
-    ({ retention }) => retention.removedRecords,
+    ({ retention }) => retention.workers.removedRecords,
   ),
   proglog_compaction_freed_bytes_total: counter(
     "Bytes of disk space that compaction has freed on this server.",
-    ({ retention }) => retention.freedBytes,
+    ({ retention }) => retention.workers.freedBytes,
   ),
   proglog_compaction_due_topics: gauge(
     "Topics whose replica on this server has not yet been compacted up to the offset that the leader chose.",
-    ({ topics }) => sumOf(topics, ({ machine }) => Number(machine.compactor.isDue)),
+    ({ topics }) => sumOf(topics, ({ machine }) => Number(machine.isCompacting)),
   ),
   proglog_maintenance_overdue_replicas: gauge(
     "Replicas on this server whose retention, compaction or compression is due, but has made no progress for at least 15 minutes.",

@@ -79,6 +79,15 @@ export class Entries {
     return true;
   }
 
+  *[Symbol.iterator](): Iterator<readonly [key: Uint8Array, offset: number]> {
+    for (let position = 0; position < this.end;) {
+      const start = position + ENTRY_HEADER_BYTES;
+      const end = start + (this.#view.getInt32(position + SIZE_AT, true) >> 1);
+      yield [this.bytes.subarray(start, end), this.offsetAt(position)];
+      position = end;
+    }
+  }
+
   /** In the order in which they were added. */
   forEach(visit: VisitKey): void {
     const key: RecordKey = { start: 0, end: 0, isDeletion: false };

@@ -32,8 +32,15 @@ export class LatestOffsets {
 
   /** Never true for an empty table, so a single key fits whatever its size. */
   get isFull(): boolean {
-    const bytes = this.#entries.end + this.#count * SLOT_BYTES_PER_KEY;
-    return this.#count > 0 && bytes >= this.#bytesMax;
+    return this.#count > 0 && this.usedBytes >= this.#bytesMax;
+  }
+
+  get count(): number {
+    return this.#count;
+  }
+
+  get usedBytes(): number {
+    return this.#entries.end + this.#count * SLOT_BYTES_PER_KEY;
   }
 
   /** @returns the latest offset of the key, or {@link ABSENT} */
@@ -72,6 +79,11 @@ export class LatestOffsets {
   /** Visits the latest record of each key. */
   forEach(visit: VisitKey): void {
     this.#entries.forEach(visit);
+  }
+
+  /** Yields each key with its latest offset. The table must not change meanwhile. */
+  [Symbol.iterator](): Iterator<readonly [key: Uint8Array, offset: number]> {
+    return this.#entries[Symbol.iterator]();
   }
 
   /** Keeps the memory for the next keys. */

@@ -27,7 +27,7 @@ interface Block {
  * closed or the process exits. Methods throw DISK_FULL, DISK_FAILED, and the errors of `pace`.
  */
 export class SpillFile {
-  readonly #file: File;
+  #file: File | undefined;
   readonly #target: SpillTarget;
   readonly #pace: (bytes: number) => Promise<void>;
   #pending: Uint8Array[] = [];
@@ -35,30 +35,29 @@ export class SpillFile {
   /** Including the pending blocks. */
   #sizeBytes = 0;
 
-  private constructor(file: File, target: SpillTarget, pace: (bytes: number) => Promise<void>) {
-    this.#file = file;
+  /** @param pace called with the bytes of each read and write */
+  constructor(target: SpillTarget, pace: (bytes: number) => Promise<void>) {
     this.#target = target;
     this.#pace = pace;
   }
 
-  /** Runs `work` with a new file. @param pace called with the bytes of each read and write */
-  static async with<T>(
-    target: SpillTarget,
-    pace: (bytes: number) => Promise<void>,
-    work: (file: SpillFile) => Promise<T>,
-  ): Promise<T> {
-    const { fs, path } = target;
-    return await namingPlatformErrors(`spill keys to "${path}"`, async () => {
-      const file = await fs.open(path, { mode: "create" });
-      try {
+  /** The first use creates the file. */
+  #use(work: (file: File) => Promise<unknown>): Promise<void> {
+    const { fs, path } = this.#target;
+    return namingPlatformErrors(`spill keys to "${path}"`, async () => {
+      if (this.#file === undefined) {
+        this.#file = await fs.open(path, { mode: "create" });
         await fs.remove(path);
         // Otherwise a power cut could bring the file back, with keys that are to be erased.
         await fs.syncDir(parentOf(path));
-        return await work(new SpillFile(file, target, pace));
-      } finally {
-        await file.close();
       }
+      await work(this.#file);
     });
+  }
+
+  async close(): Promise<void> {
+    if (this.#file !== undefined) await this.#use((file) => file.close());
+    this.#file = undefined;
   }
 
   /** The block stays in memory until {@link flush}. */
@@ -73,7 +72,7 @@ export class SpillFile {
     const bytes = this.#sizeBytes - this.#writtenBytes;
     if (bytes === 0) return;
     await this.#target.requireRoom(bytes);
-    await this.#file.write(this.#pending, toPosition(this.#writtenBytes));
+    await this.#use((file) => file.write(this.#pending, toPosition(this.#writtenBytes)));
     this.#pending = [];
     this.#writtenBytes += bytes;
     await this.#pace(bytes);
@@ -82,7 +81,7 @@ export class SpillFile {
   /** Reads a flushed block. Its checksum is verified, because a corrupt entry would remove the wrong record. */
   async read({ position, sizeBytes, crc }: Block): Promise<Uint8Array> {
     const bytes = new Uint8Array(sizeBytes);
-    await this.#file.read(bytes, toPosition(position));
+    await this.#use((file) => file.read(bytes, toPosition(position)));
     if (crc32(bytes) !== crc) {
       const { path } = this.#target;
       throw new ProglogError(

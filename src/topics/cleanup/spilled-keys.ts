@@ -57,6 +57,11 @@ export class SpilledKeys {
     this.#keys.add(this.#partitionOf(bytes, key, 1), bytes, key, isCopy ? -1 - offset : offset);
   };
 
+  /** Adds an offset to the result. */
+  readonly remove = (offset: number): void => {
+    this.#removed.add(this.#segmentOf(offset), EMPTY_BYTES, NO_KEY, offset);
+  };
+
   async resolve(): Promise<void> {
     const { keyBytesMax, seed } = this.#options;
     await this.#resolve(this.#keys, 1, new LatestOffsets(keyBytesMax / 2, seed));
@@ -93,26 +98,22 @@ export class SpilledKeys {
         const isAfterMark = keepsMarks && latest.isDeleted(bytes, key);
         const previous = latest.set(bytes, key, offset);
         if (isAfterMark && previous >= marksEnd) this.markCount += 1;
-        else if (previous !== ABSENT) this.#remove(previous);
+        else if (previous !== ABSENT) this.remove(previous);
       });
       if (hasCopies) {
         await keys.read(partition, (bytes, key, stored) => {
           if (stored >= 0 || overflows(bytes, key, stored)) return;
-          if (latest.get(bytes, key) > -1 - stored) this.#remove(-1 - stored);
+          if (latest.get(bytes, key) > -1 - stored) this.remove(-1 - stored);
         });
       }
       latest.forEach((_bytes, { isDeletion }, offset) => {
         if (!isDeletion) return;
-        if (offset < marksEnd) this.#remove(offset);
+        if (offset < marksEnd) this.remove(offset);
         else this.markCount += 1;
       });
       latest.clear();
       if (!overflow.isEmpty) await this.#resolve(overflow, level + 1, latest);
     }
-  }
-
-  #remove(offset: number): void {
-    this.#removed.add(this.#segmentOf(offset), EMPTY_BYTES, NO_KEY, offset);
   }
 
   #partitionOf(bytes: Uint8Array, key: RecordKey, level: number): number {

@@ -5,11 +5,7 @@
  * and a new time.
  */
 import { type Decoded, INTEGER, listOf, struct } from "../../base/codec.ts";
-import type { FrameRun } from "../../storage/frame-run.ts";
 import type { GroupTable } from "../groups/table.ts";
-import { findKey, type RecordKey } from "../records/key-hash.ts";
-import { type FoundCopy, findCopy, notBeforeOf } from "./copies.ts";
-import { Schedule } from "./schedule.ts";
 import type { DelayTable } from "./table.ts";
 
 /** With more unfinished copies, the erasure ends at the first one that does not fit. */
@@ -141,55 +137,4 @@ function unfinishedOf({ groups }: ErasedPartition, mayBeCopy: (offset: number) =
     }
   }
   return { from, open };
-}
-
-/** Shared by all calls, which are synchronous. */
-const key: RecordKey = { start: 0, end: 0, isDeletion: false };
-const copy: FoundCopy = { originalOffset: 0, start: 0 };
-
-/** Finds the orphans in the files of a replica that has finished its compaction. Records without a key are left alone. */
-export class OrphanFinder {
-  readonly #startOffset: number;
-  readonly #topic: Pick<ErasedPartition, "startOffset">;
-  readonly #kept: ReadonlySet<number>;
-  /** The originals whose copies have not been read yet. They all waited at the same time, which bounds their number. */
-  readonly #originals = new Schedule();
-
-  /** @param topic its first offset may rise while the files are read */
-  constructor({ kept, startOffset }: Erasure, topic: Pick<ErasedPartition, "startOffset">) {
-    this.#topic = topic;
-    this.#kept = new Set(kept);
-    this.#startOffset = startOffset;
-  }
-
-  /**
-   * Adds the offsets to remove below `endOffset` to `removed`. It must be given every record once, in order.
-   * @returns the number of records below `endOffset`
-   */
-  visit(run: FrameRun, endOffset: number, removed: number[]): number {
-    const { bytes, starts, ends, offsets, count } = run;
-    for (let at = 0; at < count; at += 1) {
-      const [start = 0, end = 0, offset = 0] = [starts[at], ends[at], offsets[at]];
-      if (offset >= endOffset) return at;
-      if (findCopy(bytes, start, end, copy)) {
-        const { originalOffset } = copy;
-        // The leader has not yet checked that no group needs such a copy. Its next erasure does.
-        const isTrimmedSince =
-          originalOffset >= this.#startOffset && originalOffset < this.#topic.startOffset;
-        const isOrphan = !this.#originals.has(originalOffset) && !isTrimmedSince;
-        if (copy.dueMs === undefined) this.#originals.remove(originalOffset);
-        // A cancellation does not tell whether its original has a key. One without a key may outlast its trim in the files.
-        const isErasable =
-          copy.start === end
-            ? originalOffset >= this.#startOffset
-            : findKey(bytes, copy.start, end, key);
-        if (isOrphan && isErasable && !this.#kept.has(offset)) removed.push(offset);
-      } else if (notBeforeOf(bytes, start, end) !== undefined) {
-        // A trimmed original goes before its copy. After the loss of a checkpoint it would seem to wait again.
-        if (offset >= this.#startOffset) this.#originals.add(offset, 0);
-        else if (findKey(bytes, start, end, key)) removed.push(offset);
-      }
-    }
-    return count;
-  }
 }

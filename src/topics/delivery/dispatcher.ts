@@ -99,7 +99,7 @@ export class Dispatcher implements WaitingReader {
   readonly #keyTurns = new KeyTurns();
   /** The state and revision that the index describes. */
   #indexed: { readonly state: GroupState; readonly revision: number } | undefined;
-  /** The value of `Compactor.removalCount` in the last round. */
+  /** The value of `Cleaner.removalCount` in the last round. */
   #removalCount = 0;
   /** Only {@link #enter} changes it. */
   #phase = IDLE;
@@ -502,7 +502,7 @@ export class Dispatcher implements WaitingReader {
     const indexed = this.#indexed;
     if (indexed?.state !== state || indexed.revision !== state.revision) this.#index.clear();
     // Under a quota, each offset that compaction has removed would cost a call, and a start of the rate.
-    const { removalCount } = this.#groups.replica.compactor;
+    const { removalCount } = this.#groups.replica.cleaner;
     if (removalCount !== this.#removalCount && hasQuota(state.settings)) this.#index.clear();
     this.#removalCount = removalCount;
     if (this.#index.size > 2 * state.behind + INDEX_SLACK) this.#pruneIndex(state);

@@ -27,7 +27,7 @@ export class PassedCounter {
   /** When the last count ended, by the monotonic clock, and how long it took. */
   #endedMs = Number.NEGATIVE_INFINITY;
   #durationMs = 0;
-  /** The value of `Compactor.removalCount` when the last count began. */
+  /** The value of `Cleaner.removalCount` when the last count began. */
   #removalCount = 0;
 
   constructor(groups: LedGroups, name: string, state: GroupState) {
@@ -52,7 +52,7 @@ export class PassedCounter {
     const pauseMs = Math.max(CORRECTION_PAUSE_MS_MIN, CORRECTION_PAUSE_FACTOR * this.#durationMs);
     if (!state.lanes.hasPassed || pausedMs < pauseMs) return false;
     // The consumer group may already have moved past the records that were removed.
-    if (replica.compactor.removalCount !== this.#removalCount) return true;
+    if (replica.cleaner.removalCount !== this.#removalCount) return true;
     return oldestOpenOf(state) < replica.state.compaction.endOffset;
   }
 
@@ -60,7 +60,7 @@ export class PassedCounter {
   async #count(onRead: () => void): Promise<void> {
     const { clock, replica } = this.#groups;
     const startMs = clock.monotonicMs();
-    this.#removalCount = replica.compactor.removalCount;
+    this.#removalCount = replica.cleaner.removalCount;
     this.#isCounting = true;
     try {
       await this.#read(this.#state.passed.rangeBelow(this.#state.position), onRead);

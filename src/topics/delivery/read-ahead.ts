@@ -41,7 +41,7 @@ export class ReadAhead {
   readonly #entries = new Map<number, Entry>();
   /** Only records of a lower rank are admitted. It falls when the cache is full, and rises while half of it is free. */
   #depth = DEPTH_MAX;
-  /** The value of `Compactor.removalCount` for which the entries are valid. */
+  /** The value of `Cleaner.removalCount` for which the entries are valid. */
   #removalCount = 0;
 
   constructor(groups: LedGroups, name: string, index: LaneIndex) {
@@ -142,7 +142,7 @@ export class ReadAhead {
 
   /** A record that is gone from the files must not be delivered from memory. */
   #dropIfCompacted(): void {
-    const { removalCount } = this.#groups.replica.compactor;
+    const { removalCount } = this.#groups.replica.cleaner;
     if (removalCount !== this.#removalCount) this.shrink(0);
     this.#removalCount = removalCount;
   }

@@ -138,7 +138,7 @@ export class Scanner {
     picker.scan(run, laneAt);
     this.#ahead.offer(run, before, picker.to);
     const isLeft = picker.to < run.resumeOffset;
-    const { removalCount } = this.#groups.replica.compactor;
+    const { removalCount } = this.#groups.replica.cleaner;
     this.#left = isLeft ? { from, removalCount, run: new WeakRef(run) } : undefined;
     return picker.to > before;
   }
@@ -146,7 +146,7 @@ export class Scanner {
   /** Returns the last read if it includes offset `from`. */
   #leftFrom(from: number): RecordRun | undefined {
     if (this.#left === undefined || from < this.#left.from) return undefined;
-    if (this.#left.removalCount !== this.#groups.replica.compactor.removalCount) return undefined;
+    if (this.#left.removalCount !== this.#groups.replica.cleaner.removalCount) return undefined;
     const run = this.#left.run.deref();
     return run !== undefined && from < run.resumeOffset ? run : undefined;
   }

@@ -1,273 +1,227 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
-import { hasReason } from "../../base/errors.ts";
-import { firstNotBefore } from "../../base/search.ts";
-import { KIB, MIB } from "../../base/units.ts";
-import { NOT_COMPACTED, type SegmentInfo } from "../../storage/log-types.ts";
-import type { KeyRange } from "../../storage/sorted-runs/run-format.ts";
-import { type CompactionHost, hasGap, readPiece, repairing } from "../cleanup/compactor.ts";
+import { NOT_COMPACTED } from "../../storage/log-types.ts";
 import { LatestOffsets } from "../cleanup/latest-offsets.ts";
-import { copiesOf, recordsOfKey } from "../keys/key-format.ts";
+import type { Pass, Range } from "../cleanup/pass.ts";
+import type { Rule, Sweep } from "../cleanup/rule.ts";
 import type { KeyIndex } from "../keys/key-index.ts";
 import { ALWAYS_WAIT, UNKNOWN } from "../keys/key-query.ts";
 import type { Tombstones } from "../keys/tombstones.ts";
 import type { StoredPartition } from "../reading/reader.ts";
 import type { RecordKey } from "../records/key-hash.ts";
-import { findErasable, type KeyErasure, repeatedFrom } from "../state/erasure-point.ts";
-import { ExactRanges } from "../transactions/ranges.ts";
+import {
+  erasedRangeOf,
+  findErasable,
+  type KeyErasure,
+  repeatedFrom,
+} from "../state/erasure-point.ts";
+import { ExactRanges, unionOf } from "../transactions/ranges.ts";
 import type { DeletedKeys } from "./erased-filter.ts";
+import { findCandidates, SEARCH_BYTES } from "./key-candidates.ts";
 import type { SupersededRecords } from "./superseded-records.ts";
 
-/** Tombstones that are listed at once. */
+/** Tombstones that are listed at once. A quick pass takes no more. */
 const LISTED_MAX = 1_000;
 
-/** A search of the key index, or a read of a single record, costs about as much as a scan of so many bytes. */
-const SEARCH_BYTES = 16 * KIB;
+/** The records that a quick pass reads at most. */
+const QUICK_RECORDS_MAX = 16_384;
 
-/** If the key index lists more records than this for the deleted keys, the topic is scanned. */
-const CANDIDATES_MAX = 65_536;
+/** The part of the memory for keys that holds offsets, and the memory of an offset while the key index is searched. */
+const OFFSETS_PART = 1 / 4;
+const CANDIDATE_BYTES = 24;
 
-/** An erasure closes the open segment if that has erased records. It joins it to its predecessor up to this size. */
-const JOINED_BYTES_MAX = MIB;
-
-/** The deleted keys of one pass over the files. */
-interface Pass extends DeletedKeys {
-  /** The offsets that may have records of these keys, ascending. Undefined means all. */
-  readonly candidates: Float64Array | undefined;
+/** As many deleted keys as fit into memory. */
+interface Part extends DeletedKeys {
+  /** The offsets that may have records of these keys. Undefined means all. */
+  readonly candidates: ExactRanges | undefined;
   /** See `SupersededRecords.endOffset`. */
   readonly supersededEnd: number;
 }
 
-/** Gets the offsets of erased records that are delayed and not due yet. */
-type OnWaiting = (offsets: readonly number[]) => Promise<void>;
-
-interface EraserOptions {
+/** The members of a replica that the erasure uses. */
+interface Sources {
   readonly keys: KeyIndex;
   readonly tombstones: Tombstones;
   readonly superseded: SupersededRecords;
-  /** False while the files may not change, since they are ahead of the state. */
-  readonly mayReplace: () => boolean;
+  /** The files have no aborted record, or no trimmed one, below these offsets. */
+  readonly eraser: { readonly savedEnd: number };
+  readonly trimmedEraser: { readonly savedEnd: number };
 }
 
-/** Removes the records that the topic has erased from the files of one replica. See `state/erasure-point.ts`. */
-export class KeyEraser {
+/**
+ * The rule that erases the records of deleted keys: see `state/erasure-point.ts`. If the keys do not fit into memory, it first
+ * collects the offsets for each part of them, so that the files still change only once.
+ */
+export class KeyEraser implements Rule {
+  readonly canBeQuick = true;
   /** Those of the pass that is running. */
   deletedKeys: DeletedKeys | undefined;
   readonly #topic: StoredPartition;
-  readonly #options: EraserOptions;
+  readonly #sources: Sources;
+  /** The key index may lack the records that a repair has brought back. */
+  #mustScan = false;
+  /** The erasure for which a quick pass was not enough. */
+  #slowPoint: KeyErasure | undefined;
 
-  constructor(topic: StoredPartition, options: EraserOptions) {
+  constructor(topic: StoredPartition, sources: Sources) {
     this.#topic = topic;
-    this.#options = options;
+    this.#sources = sources;
   }
 
   get #doneOffset(): number {
     return this.#topic.log.compacted?.keysErasedOffset ?? 0;
   }
 
+  set #doneOffset(keysErasedOffset: number) {
+    const { log } = this.#topic;
+    log.compacted = { ...(log.compacted ?? NOT_COMPACTED), keysErasedOffset };
+  }
+
   get isDue(): boolean {
-    return this.#doneOffset < this.#topic.state.keyErasure.endOffset && this.#options.mayReplace();
+    return this.#doneOffset < this.#topic.state.keyErasure.endOffset;
   }
 
   /** Must be called when the state has replaced the erasure `last`, because some work may have to be repeated. */
   followErasure(last: KeyErasure): void {
-    const { log, state } = this.#topic;
-    const keysErasedOffset = repeatedFrom(last, state.keyErasure);
-    if (keysErasedOffset < this.#doneOffset)
-      log.compacted = { ...(log.compacted ?? NOT_COMPACTED), keysErasedOffset };
+    const from = repeatedFrom(last, this.#topic.state.keyErasure);
+    if (from < this.#doneOffset) this.#doneOffset = from;
   }
 
-  /**
-   * Does all that is due.
-   * @throws as `Compactor.run`
-   */
-  async run(host: CompactionHost, onWaiting: OnWaiting): Promise<void> {
+  async begin(pass: Pass): Promise<Sweep | undefined> {
     const { log, state } = this.#topic;
-    if (this.isDue && hasGap(log.segments())) await host.save();
-    // The key index may lack the records that a repair has brought back.
-    let mayUseIndex = log.compacted?.keysErasedOffset !== 0;
-    while (this.isDue) {
-      const point = state.keyErasure;
-      const { endOffset, recordsEnd: erasedEnd } = point;
-      log.repairedFrom = Number.POSITIVE_INFINITY;
-      const pass = await this.#collect(point, mayUseIndex, host);
-      const recordsEnd = Math.max(erasedEnd, pass.supersededEnd);
-      this.deletedKeys = pass;
-      try {
-        for (let next: number = log.firstOffset; next < recordsEnd;) {
-          const segment = log.segments().find(({ nextOffset }) => nextOffset > next);
-          if (segment === undefined) break;
-          const end = Math.min(segment.nextOffset, recordsEnd);
-          await this.#erase(segment, end, pass, host, onWaiting);
-          next = segment.nextOffset;
-        }
-      } finally {
-        this.deletedKeys = undefined;
-      }
-      const isRepaired = log.repairedFrom !== Number.POSITIVE_INFINITY;
-      const keysErasedOffset = isRepaired
-        ? 0
-        : Math.min(pass.endOffset, repeatedFrom(point, state.keyErasure));
-      log.compacted = { ...(log.compacted ?? NOT_COMPACTED), keysErasedOffset };
-      await host.save();
-      mayUseIndex &&= !isRepaired && pass.endOffset === endOffset;
+    const { keys } = this.#sources;
+    const point = state.keyErasure;
+    if (pass.isQuick && (point === this.#slowPoint || keys.isFarBehind)) return undefined;
+    this.#mustScan ||= log.compacted?.keysErasedOffset === 0;
+    keys.followState();
+    let part = await this.#nextPart(point, this.#doneOffset, pass);
+    if (pass.isQuick && (part.candidates === undefined || part.endOffset < point.endOffset)) {
+      this.#slowPoint = point;
+      return undefined;
     }
+    let earlier = new ExactRanges();
+    while (part.endOffset < point.endOffset) {
+      const bytesMax = OFFSETS_PART * pass.keyBytesMax - earlier.memoryBytes;
+      const found = await this.#find(part, [0, this.#endOf(part)], pass, bytesMax);
+      // With so many offsets, the remaining keys need another pass.
+      if (found.memoryBytes > bytesMax) break;
+      earlier = unionOf(earlier, found);
+      part = await this.#nextPart(point, part.endOffset, pass, part.deleted);
+    }
+    // The other rules keep a minimum, so that they advance.
+    const usedBytes = part.deleted.usedBytes + earlier.memoryBytes;
+    pass.keyBytesMax = Math.max(pass.keyBytesMax - usedBytes, pass.keyBytesMax / 4);
+    this.deletedKeys = part;
+    pass.onEnd.push(() => {
+      this.deletedKeys = undefined;
+    });
+    return {
+      end: Math.max(this.#endOf(part), earlier.end),
+      find: async ({ first, end }) => {
+        const found = await this.#find(part, [first, Math.min(end, this.#endOf(part))], pass);
+        return unionOf(found, earlier.slice(first, end));
+      },
+      removed: (offsets) => this.#cancelWaiting(offsets, pass),
+      finish: () => {
+        const isRepaired = log.repairedFrom !== Number.POSITIVE_INFINITY;
+        const repeated = isRepaired ? 0 : repeatedFrom(point, state.keyErasure);
+        this.#doneOffset = Math.min(part.endOffset, repeated);
+        this.#mustScan &&= this.#doneOffset < point.endOffset;
+      },
+      saved: () => void keys.followState(),
+    };
   }
 
-  /** Reads as many of the next tombstones as fit into memory. */
-  async #collect(point: KeyErasure, mayUseIndex: boolean, host: CompactionHost): Promise<Pass> {
-    const { endOffset: end, markedFrom, postponed } = point;
-    const { tombstones } = this.#options;
-    const deleted = new LatestOffsets(host.keyBytesMax, host.seed);
-    const firstOffset = this.#doneOffset;
-    let [from, count] = [firstOffset, 0];
-    while (from < end && !deleted.isFull) {
-      let offsets = await tombstones.list(
-        { from, before: end, markedFrom, postponed },
-        LISTED_MAX,
-        ALWAYS_WAIT,
-      );
+  /** No record from this offset on is erased for the part. Only the copies of delayed records can follow their tombstones. */
+  #endOf({ point, endOffset, supersededEnd }: Part): number {
+    const hasCopies = this.#topic.state.delays.copies.end > 0;
+    const isLast = endOffset >= point.endOffset;
+    return Math.max(hasCopies || isLast ? point.recordsEnd : endOffset, supersededEnd);
+  }
+
+  /** Reads as many of the tombstones from `firstOffset` on as fit into memory. */
+  async #nextPart(
+    point: KeyErasure,
+    firstOffset: number,
+    pass: Pass,
+    deleted = new LatestOffsets((1 - OFFSETS_PART) * pass.keyBytesMax, pass.host.seed),
+  ): Promise<Part> {
+    const { endOffset: end } = point;
+    const { tombstones, superseded } = this.#sources;
+    const isFull = () => deleted.isFull || (pass.isQuick && deleted.count > LISTED_MAX);
+    deleted.clear();
+    let from = firstOffset;
+    while (from < end && !isFull()) {
+      let offsets = await tombstones.list(erasedRangeOf(point, from), LISTED_MAX, ALWAYS_WAIT);
       if (offsets === UNKNOWN || offsets.length === 0) from = end;
       else
-        while (offsets.length > 0 && !deleted.isFull) {
-          const keys = await tombstones.firstKeysAt(offsets, markedFrom);
+        while (offsets.length > 0 && !isFull()) {
+          const keys = await tombstones.firstKeysAt(offsets, point);
           let keyBytes = 0;
           for (const [at, key] of keys.entries()) {
-            if (deleted.isFull) break;
+            if (isFull()) break;
             const offset = offsets[at]!;
             if (key) deleted.set(key, { start: 0, end: key.length, isDeletion: true }, offset);
-            [from, count, keyBytes] = [offset + 1, count + 1, keyBytes + (key?.length ?? 0)];
+            [from, keyBytes] = [offset + 1, keyBytes + (key?.length ?? 0)];
           }
-          await host.pace(keyBytes);
+          await pass.host.pace(keyBytes);
           offsets = offsets.slice(keys.length);
         }
     }
-    const supersededEnd = this.#options.superseded.endOffset;
-    const isFew = count <= LISTED_MAX && count * SEARCH_BYTES < this.#topic.log.diskBytes;
-    let candidates: Float64Array | undefined;
-    if (supersededEnd === 0 && count === 0) candidates = new Float64Array(0);
-    else if (supersededEnd === 0 && mayUseIndex && isFew)
-      candidates = await this.#findCandidates(deleted);
+    const supersededEnd = superseded.endOffset;
+    const candidates = supersededEnd === 0 ? await this.#candidatesOf(deleted, pass) : undefined;
     return { deleted, firstOffset, endOffset: from, point, candidates, supersededEnd };
   }
 
-  /** @returns undefined if a scan costs less, or the key index is incomplete */
-  async #findCandidates(deleted: LatestOffsets): Promise<Float64Array | undefined> {
+  /** @returns undefined if a scan costs less, or the key index cannot find all records */
+  async #candidatesOf(deleted: LatestOffsets, pass: Pass): Promise<ExactRanges | undefined> {
     const { log, state } = this.#topic;
-    const { keys } = this.#options;
-    // The index cannot lead to the copy of a delayed record whose original was trimmed.
-    const mayMissCopies = state.startOffset > 0 && state.delays.copies.end > state.startOffset;
-    if (!keys.isKept || keys.isBehind || mayMissCopies) return undefined;
-    const searches: { range: KeyRange; from: number; before: number; isOfKey: boolean }[] = [];
-    deleted.forEach((bytes, { start, end }, before) => {
-      searches.push({
-        range: recordsOfKey(bytes.subarray(start, end)),
-        from: 0,
-        before,
-        isOfKey: true,
-      });
-    });
-    const countMax = Math.min(CANDIDATES_MAX, log.diskBytes / SEARCH_BYTES);
-    const found: number[] = [];
-    // The index leaves aborted records out.
-    for (const [first, end] of state.transactions.aborted.between(state.startOffset))
-      for (let offset = first; offset < end; offset += 1)
-        if (found.push(offset) > countMax) return undefined;
-    for (const { range, from, before, isOfKey } of searches) {
-      for (let at = Math.max(from, state.startOffset); at < before;) {
-        const query = { from: at, before, newestFirst: false, max: LISTED_MAX };
-        const { offsets, resumeOffset, indexing } = await keys.find(range, query);
-        if (found.push(...offsets) > countMax) return undefined;
-        // The index lists the copy of a delayed record under the offset of its original.
-        const { end } = state.delays.copies;
-        for (const offset of isOfKey ? offsets : [])
-          if (offset < end)
-            searches.push({
-              range: copiesOf(offset),
-              from: offset,
-              before: end,
-              isOfKey: false,
-            });
-        await indexing;
-        at = Math.max(resumeOffset, state.startOffset);
-      }
-    }
-    return Float64Array.from(found).sort();
+    const { keys, eraser, trimmedEraser } = this.#sources;
+    if (deleted.count === 0) return new ExactRanges();
+    const countMax = Math.min(
+      log.decodedBytes / SEARCH_BYTES - deleted.count,
+      pass.isQuick ? QUICK_RECORDS_MAX : (OFFSETS_PART * pass.keyBytesMax) / CANDIDATE_BYTES,
+    );
+    if (this.#mustScan || countMax <= 0) return undefined;
+    const listed = await findCandidates({ keys, state }, deleted, countMax, pass);
+    if (listed === undefined) return undefined;
+    const unlisted = new ExactRanges();
+    const { startOffset, transactions } = state;
+    if (trimmedEraser.savedEnd < startOffset) unlisted.push(trimmedEraser.savedEnd, startOffset);
+    for (const range of transactions.aborted.between(Math.max(startOffset, eraser.savedEnd)))
+      unlisted.push(...range);
+    const all = unionOf(listed, unlisted);
+    return all.rangeCount <= countMax ? all : undefined;
   }
 
-  async #erase(
-    segment: SegmentInfo,
-    end: number,
-    pass: Pass,
-    host: CompactionHost,
-    onWaiting: OnWaiting,
-  ): Promise<void> {
-    const { log, state } = this.#topic;
-    try {
-      const erased = await this.#findErased(segment.base, end, pass, host);
-      if (erased.rangeCount === 0) return;
-      await host.withRoom(() => this.#rewrite(segment.base, erased, host));
-      for (let next = erased.nextFrom(state.delays.waiting.oldestOffset); next < end;) {
-        const waiting: number[] = [];
-        for (; next < end && waiting.length < LISTED_MAX; next = erased.nextFrom(next + 1))
-          if (state.delays.waiting.has(next)) waiting.push(next);
-        if (waiting.length > 0) await onWaiting(waiting);
-      }
-    } catch (error) {
-      // Retention has deleted the segment.
-      const isGone = hasReason(error, "DRAINING") || hasReason(error, "OFFSET_OUT_OF_RANGE");
-      if (!isGone || segment.base >= log.firstOffset) throw error;
-    }
-  }
-
-  async #findErased(first: number, end: number, pass: Pass, host: CompactionHost) {
-    const { candidates, deleted } = pass;
+  /** The erased records in a range. It ends early when the result takes more memory than `bytesMax`. */
+  async #find(part: Part, range: Range, pass: Pass, bytesMax = Number.POSITIVE_INFINITY) {
+    const { candidates, deleted, endOffset, supersededEnd } = part;
     const erased = new ExactRanges();
     const key: RecordKey = { start: 0, end: 0, isDeletion: false };
-    for (let next = first; next < end;) {
-      let readEnd = end;
-      // The index does not list the trimmed records that a file still has.
-      if (candidates !== undefined && next >= this.#topic.state.startOffset) {
-        next =
-          candidates[firstNotBefore(0, candidates.length, (at) => candidates[at]! < next)] ?? end;
-        if (next >= end) break;
-        readEnd = next + 1;
+    for (const read of candidates?.between(...range) ?? [range])
+      for await (const piece of pass.pieces(read)) {
+        const { bytes, starts, ends, offsets, count } = piece;
+        const superseded = await this.#sources.superseded.among(piece, supersededEnd);
+        for (let at = 0; at < count; at += 1) {
+          const offset = offsets[at]!;
+          const after = findErasable(bytes, starts[at]!, ends[at]!, offset, key);
+          const isDeleted = after < endOffset && deleted.get(bytes, key) > after;
+          if (isDeleted || superseded.has(offset)) erased.push(offset, offset + 1);
+        }
+        if (erased.memoryBytes > bytesMax) return erased;
       }
-      const run = await readPiece(this.#topic, next, readEnd);
-      const { bytes, starts, ends, offsets } = run;
-      const superseded = await this.#options.superseded.among(run, pass.supersededEnd);
-      for (let at = 0; at < run.count && offsets[at]! < readEnd; at += 1) {
-        const after = findErasable(bytes, starts[at]!, ends[at]!, offsets[at]!, key);
-        const isDeleted = after < pass.endOffset && deleted.get(bytes, key) > after;
-        if (isDeleted || superseded.has(offsets[at]!)) erased.push(offsets[at]!, offsets[at]! + 1);
-      }
-      await host.pace(run.endAt);
-      next = Math.min(run.resumeOffset, readEnd);
-    }
     return erased;
   }
 
-  async #rewrite(base: number, erased: ExactRanges, host: CompactionHost): Promise<void> {
-    const { log, state } = this.#topic;
-    const wasOpen = log.segments().at(-1)?.base === base;
-    if (wasOpen) log.roll();
-    const segments = log.segments();
-    const at = segments.findIndex((one) => one.base === base);
-    const [previous, segment] = [segments[at - 1], segments[at]];
-    if (segment === undefined) return;
-    // Otherwise frequent erasures would leave ever more small segments.
-    const joins =
-      wasOpen &&
-      previous?.generation !== undefined &&
-      previous.storeBytes + segment.storeBytes <= Math.min(JOINED_BYTES_MAX, host.segmentBytesMax);
-    const rewriting = {
-      isRemoved: (offset: number) => erased.has(offset),
-      compresses: state.settings.compression === 1,
-      pace: (bytes: number) => host.pace(bytes),
-      mayReplace: this.#options.mayReplace,
-    };
-    const first = joins ? previous.base : segment.base;
-    await repairing(this.#topic, () => log.rewrite(first, segment.nextOffset, rewriting));
-    await host.save();
+  /** Without this, erased records would count as delayed until they are due, and be canceled then. */
+  async #cancelWaiting(erased: ExactRanges, pass: Pass): Promise<void> {
+    const { state } = this.#topic;
+    for (let next = erased.nextFrom(state.delays.waiting.oldestOffset); next < erased.end;) {
+      const waiting: number[] = [];
+      for (; next < erased.end && waiting.length < LISTED_MAX; next = erased.nextFrom(next + 1))
+        if (state.delays.waiting.has(next)) waiting.push(next);
+      if (waiting.length > 0) await pass.host.cancelDelayed(waiting);
+    }
   }
 }

@@ -1,5 +1,5 @@
-import type { SegmentInfo } from "../../storage/log-types.ts";
-import { type CompactionHost, readPiece, repairing } from "../cleanup/compactor.ts";
+import type { Pass } from "../cleanup/pass.ts";
+import type { Rule, Sweep } from "../cleanup/rule.ts";
 import type { StoredPartition } from "../reading/reader.ts";
 
 /** See `ServedCopies`. */
@@ -8,26 +8,28 @@ interface Copies {
 }
 
 /**
- * Erases the trimmed records that share a segment with kept ones, for `EraseDeletedKeys`. No list shows their keys, so
+ * The rule that erases the trimmed records that share a segment with kept ones, for `EraseDeletedKeys`. No list shows their keys, so
  * those get no tombstone. Nothing of this is stored: after a restart, the leader asks again.
  */
-export class TrimmedEraser {
+export class TrimmedEraser implements Rule {
   readonly #topic: StoredPartition;
   readonly #copies: Copies;
-  readonly #mayReplace: () => boolean;
   #wantedIndex = 0;
   #wantedEnd = 0;
   #savedEnd = 0;
 
-  /** @param mayReplace false while the files may not change, since they are ahead of the state */
-  constructor(topic: StoredPartition, copies: Copies, mayReplace: () => boolean) {
+  constructor(topic: StoredPartition, copies: Copies) {
     this.#topic = topic;
     this.#copies = copies;
-    this.#mayReplace = mayReplace;
+  }
+
+  /** The files have no record below this offset. */
+  get savedEnd(): number {
+    return this.#savedEnd;
   }
 
   get isDue(): boolean {
-    return this.#savedEnd < this.#wantedEnd && this.#mayReplace();
+    return this.#savedEnd < this.#wantedEnd;
   }
 
   /**
@@ -42,42 +44,21 @@ export class TrimmedEraser {
     return Math.min(this.#savedEnd, log.leavingOffset ?? Infinity) >= this.#wantedEnd;
   }
 
-  /** @throws as `Compactor.run` */
-  async run(host: CompactionHost): Promise<void> {
-    if (!this.isDue) return;
-    const [{ log }, end] = [this.#topic, this.#wantedEnd];
-    if ((log.segments().at(-1)?.base ?? end) < end) log.roll();
-    if (await this.#hasRecords(end, host)) await host.withRoom(() => this.#rewrite(end, host));
-    // This also deletes the segments that have only trimmed records.
-    await host.save();
-    this.#savedEnd = end;
-  }
-
-  #segmentAcross(offset: number): SegmentInfo | undefined {
-    return this.#topic.log.segments().find((one) => one.base < offset && offset < one.nextOffset);
-  }
-
-  async #hasRecords(end: number, host: CompactionHost): Promise<boolean> {
-    for (let next = this.#segmentAcross(end)?.base ?? end; next < end;) {
-      const { offsets, count, endAt, resumeOffset } = await readPiece(this.#topic, next, end);
-      if (offsets.subarray(0, count).some((offset) => offset < end)) return true;
-      await host.pace(endAt);
-      next = resumeOffset;
-    }
-    return false;
-  }
-
-  async #rewrite(end: number, host: CompactionHost): Promise<void> {
-    const { log, state } = this.#topic;
-    const segment = this.#segmentAcross(end);
-    if (segment === undefined) return;
-    this.#copies.refuseBefore(end);
-    const rewriting = {
-      isRemoved: (offset: number) => offset < end,
-      compresses: state.settings.compression === 1,
-      pace: (bytes: number) => host.pace(bytes),
-      mayReplace: this.#mayReplace,
+  async begin(pass: Pass): Promise<Sweep> {
+    const [{ log }, from, end] = [this.#topic, this.#savedEnd, this.#wantedEnd];
+    // The checkpoint deletes the closed segments that have only trimmed records.
+    if (log.nextOffset === end) log.roll();
+    return {
+      end,
+      find: async ({ segments }) => {
+        const base = segments.find((one) => one.base < end && end < one.nextOffset)?.base ?? end;
+        const found = await pass.select([[Math.max(base, from), end]]);
+        if (found.rangeCount > 0) this.#copies.refuseBefore(end);
+        return found;
+      },
+      saved: () => {
+        this.#savedEnd = end;
+      },
     };
-    await repairing(this.#topic, () => log.rewrite(segment.base, segment.nextOffset, rewriting));
   }
 }

@@ -29,8 +29,9 @@ import {
 } from "../../storage/log-types.ts";
 import { endOfFrames } from "../../storage/peer-frames.ts";
 import { framesOfBlock, type RecordBlock } from "../../storage/record-block.ts";
-import { Compactor, newBytesOf } from "../cleanup/compactor.ts";
-import { Compressor } from "../cleanup/compression.ts";
+import { Cleaner } from "../cleanup/cleaner.ts";
+import { newBytesOf } from "../cleanup/compaction-plan.ts";
+import { Compactor } from "../cleanup/compactor.ts";
 import type { CompactionProgress, DeletionMarks } from "../cleanup/progress.ts";
 import { isSegmentOld, type RetainedSegment, segmentBytesOf } from "../cleanup/retention.ts";
 import { SizeMeter } from "../cleanup/size-meter.ts";
@@ -40,6 +41,7 @@ import { type EffectiveSettings, effectiveSettings } from "../definitions/settin
 import { AbortedEraser } from "../erasure/aborted-eraser.ts";
 import { ErasedFilter } from "../erasure/erased-filter.ts";
 import { KeyEraser } from "../erasure/key-eraser.ts";
+import { OrphanEraser } from "../erasure/orphan-eraser.ts";
 import { SupersededRecords } from "../erasure/superseded-records.ts";
 import { TrimmedEraser } from "../erasure/trimmed-eraser.ts";
 import type { GroupCommand } from "../groups/commands.ts";
@@ -165,9 +167,10 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   readonly keyEraser: KeyEraser;
   readonly conflicts: ConflictWindow;
   readonly compactor: Compactor;
-  readonly compressor: Compressor;
+  readonly orphanEraser: OrphanEraser;
   readonly eraser: AbortedEraser;
   readonly trimmedEraser: TrimmedEraser;
+  readonly cleaner: Cleaner;
   readonly copies: ServedCopies;
   readonly fingerprints: Fingerprints;
   readonly sizes: SizeMeter;
@@ -215,16 +218,18 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     });
     this.tombstones = new Tombstones(this.keys, this.unfiltered, state);
     this.conflicts = new ConflictWindow(this.unfiltered, state, keyFiles.memory);
-    const mayReplace = () => this.mayReplaceFiles;
-    const { keys, tombstones } = this;
-    this.compactor = new Compactor(options, mayReplace);
-    this.superseded = new SupersededRecords(keys, log, state);
-    const { superseded } = this;
-    this.keyEraser = new KeyEraser(options, { keys, tombstones, superseded, mayReplace });
-    this.compressor = new Compressor(options, mayReplace);
-    this.eraser = new AbortedEraser(options, mayReplace);
+    this.superseded = new SupersededRecords(this.keys, log, state);
     this.copies = new ServedCopies(log, options.clock);
-    this.trimmedEraser = new TrimmedEraser(options, this.copies, mayReplace);
+    this.keyEraser = new KeyEraser(options, this);
+    this.compactor = new Compactor(options);
+    this.orphanEraser = new OrphanEraser(options);
+    this.eraser = new AbortedEraser(state);
+    this.trimmedEraser = new TrimmedEraser(options, this.copies);
+    this.cleaner = new Cleaner(
+      options,
+      [this.keyEraser, this.compactor, this.orphanEraser, this.eraser, this.trimmedEraser],
+      () => this.mayReplaceFiles,
+    );
     this.backlogMemory = options.backlogMemory ?? new BacklogMemory(0, options.clock);
     this.fingerprints = new Fingerprints(state);
     this.sizes = new SizeMeter(options);
@@ -280,8 +285,13 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   get compaction(): CompactionProgress | undefined {
     const { endOffset } = this.state.compaction;
     if (this.effectiveSettings.compaction === 0 && endOffset === 0) return undefined;
-    const { done, isErasing } = this.compactor;
-    return { ...done, endOffset, pendingBytes: newBytesOf(this), isErasing };
+    const isErasing = this.orphanEraser.isDue;
+    return { ...this.compactor.done, endOffset, pendingBytes: newBytesOf(this), isErasing };
+  }
+
+  /** Whether the files lag behind the compaction that the leader has planned. */
+  get isCompacting(): boolean {
+    return this.mayReplaceFiles && (this.compactor.isDue || this.orphanEraser.isDue);
   }
 
   /** Name of the file that takes the appends, when it was deleted or moved. */
@@ -376,7 +386,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.copies.removalPlanned(index);
     if (!KEY_ERASURES.includes(kind)) return;
     this.erasureCount += 1;
-    this.compactor.dropFromMemory(this.state.keyErasure.recordsEnd);
+    this.cleaner.dropFromMemory(this.state.keyErasure.recordsEnd);
   }
 
   /** An occurrence has an ID, so other appends cost nothing. It is never in a transaction, which could abort. */

@@ -123,6 +123,13 @@ export class ExactRanges {
     }
   }
 
+  /** A new set of the offsets within [first, end). */
+  slice(first: number, end: number): ExactRanges {
+    const result = new ExactRanges();
+    for (const range of this.between(first, end)) result.push(...range);
+    return result;
+  }
+
   /** Adds [first, end), which must follow all offsets of the set. */
   push(first: number, end: number): void {
     const last = this.#last;
@@ -240,6 +247,24 @@ export class ExactRanges {
     const { rank, first, end } = this.#find(offset);
     return rank + Math.max(0, Math.min(offset, end) - first);
   }
+}
+
+/** The set of these rising offsets, which may repeat. */
+export function rangesOf(offsets: Iterable<number>): ExactRanges {
+  const result = new ExactRanges();
+  for (const offset of offsets) if (offset >= result.end) result.push(offset, offset + 1);
+  return result;
+}
+
+/** The offsets that are in either set. It may be one of the two. */
+export function unionOf(left: ExactRanges, right: ExactRanges): ExactRanges {
+  if (left.rangeCount === 0 || right.rangeCount === 0) return left.rangeCount === 0 ? right : left;
+  const result = new ExactRanges();
+  while (result.end < Math.max(left.end, right.end)) {
+    const first = Math.min(left.nextFrom(result.end), right.nextFrom(result.end));
+    result.push(first, Math.max(left.skip(first), right.skip(first)));
+  }
+  return result;
 }
 
 function blockOf(index: number): number {

@@ -166,7 +166,7 @@ test("a topic without tombstones gets no erasure and no new segment", async (t) 
 
 test("a replica that has not rewritten its files hides the records, and is reported", async (t) => {
   const cluster = await start(t);
-  const stalled = t.mock.method(KeyEraser.prototype, "run", async () => {});
+  const stalled = t.mock.method(KeyEraser.prototype, "begin", async () => undefined);
   await append(cluster, ["ann=secret", "bob=1", "ann"]);
   await cluster.clock.advance(LAG_MS);
   cluster.kill("b");
@@ -210,7 +210,7 @@ test("while the files are rewritten, reads search the index only for later tombs
 
 test("a read does not return erased records if a trim removes their tombstone meanwhile", async (t) => {
   const cluster = await start(t);
-  t.mock.method(KeyEraser.prototype, "run", async () => {});
+  t.mock.method(KeyEraser.prototype, "begin", async () => undefined);
   await append(cluster, ["ann=secret", "ann", "bob=1"]);
   await cluster.clock.advance(LAG_MS);
   const topic = await leaderOf(cluster);
@@ -276,8 +276,8 @@ test("a replica erases a key whose tombstone was compacted away before the repli
   await cluster.clock.advance(LAG_MS);
   // After a restart, they have no entries to send.
   for (const name of ["a", "b"]) await cluster.stop(name);
-  t.mock.method(Compactor.prototype, "run", async () => {});
-  const stalled = t.mock.method(KeyEraser.prototype, "run", async () => {});
+  t.mock.method(Compactor.prototype, "begin", async () => undefined);
+  const stalled = t.mock.method(KeyEraser.prototype, "begin", async () => undefined);
   await Promise.all(NAMES.map((name) => cluster.begin(name, OPTIONS)).map((up) => cluster.run(up)));
   await cluster.clock.advance(LAG_MS);
 

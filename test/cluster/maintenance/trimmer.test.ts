@@ -5,8 +5,8 @@ import { type TestContext, test } from "node:test";
 import { KIB, MIB } from "../../../src/base/units.ts";
 import { Checkpointer } from "../../../src/cluster/replicas/checkpointer.ts";
 import { Reconfiguration } from "../../../src/raft/reconfiguration.ts";
+import { Cleaner } from "../../../src/topics/cleanup/cleaner.ts";
 import { Compactor } from "../../../src/topics/cleanup/compactor.ts";
-import { Compressor } from "../../../src/topics/cleanup/compression.ts";
 import {
   DEFAULT_TOPIC_SETTINGS,
   type TopicSettings,
@@ -73,7 +73,7 @@ test("a copy of a compacted topic is as small as the original, and its leader ke
   const world = await start(t, COMPACTED);
   await fillCompacted(world);
   await world.update({ retentionBytes: 16 * KIB });
-  t.mock.method(Compactor.prototype, "run", async () => {});
+  t.mock.method(Compactor.prototype, "begin", async () => undefined);
   await world.grow();
   await world.rounds(3);
   assert.equal(world.startOffset(), 0);
@@ -83,13 +83,13 @@ test("a copy of a compacted topic is as small as the original, and its leader ke
 test("a leader that has not compressed its files keeps what the previous leader would keep", async (t) => {
   const world = await start(t, { compression: 1 });
   await world.grow();
-  t.mock.method(world.replicaOn("c").compressor, "nextFrom", () => undefined);
+  t.mock.method(world.replicaOn("c").cleaner, "nextToCompress", () => undefined);
   await world.append(400, String, "compressible ".repeat(20));
   await world.rounds(3);
   await world.update({ retentionBytes: 32 * KIB });
   await world.rounds(2);
   await world.cluster.stop("c");
-  t.mock.method(Compressor.prototype, "nextFrom", () => undefined);
+  t.mock.method(Cleaner.prototype, "nextToCompress", () => undefined);
   await world.cluster.start("c", withDefaults());
   await world.rounds(2);
   await world.lead("c");
@@ -104,7 +104,7 @@ test("a leader that has not compressed its files keeps what the previous leader 
 
 test("records do not count while their compaction is pending, but later ones do", async (t) => {
   const world = await start(t, COMPACTED);
-  t.mock.method(Compactor.prototype, "run", async () => {});
+  t.mock.method(Compactor.prototype, "begin", async () => undefined);
   await world.append(600, () => "counter");
   await world.rounds(3);
   await world.update({ retentionBytes: 8 * KIB });

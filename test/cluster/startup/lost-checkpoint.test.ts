@@ -347,8 +347,8 @@ test("with a lost checkpoint no reader misses a deletion whose mark is gone", as
 
 for (const isRewritten of [true, false]) {
   test(`with a lost checkpoint an erased key stays erased, and the others keep their histories (${isRewritten ? "after" : "before"} the rewrite)`, async (t) => {
-    const eraser = t.mock.method(KeyEraser.prototype, "run");
-    if (!isRewritten) eraser.mock.mockImplementation(async () => {});
+    const eraser = t.mock.method(KeyEraser.prototype, "begin");
+    if (!isRewritten) eraser.mock.mockImplementation(async () => undefined);
     const first = await startNode({ settings: { retentionIntervalMs: 1_000 } });
     await first.node.topics.create("t", { compactionMaxLagMs: 2_000 });
     await first.node.topics.update("t", { eraseDeletedKeys: 1 }, []);

@@ -14,7 +14,7 @@ import { expandFrames, expandRuns } from "../../../src/storage/peer-frames.ts";
 import { HEADER_BYTES } from "../../../src/storage/scan.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
-import type { CompactionHost } from "../../../src/topics/cleanup/compactor.ts";
+import type { CleanerHost } from "../../../src/topics/cleanup/pass.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/definitions/settings.ts";
 import { KeyFiles } from "../../../src/topics/keys/key-files.ts";
 import { KeyMemory } from "../../../src/topics/keys/memory.ts";
@@ -207,17 +207,17 @@ export class Mirror {
   }
 
   /** Compacts and compresses until it is done, or the host rejects. */
-  async compact(changes: Partial<CompactionHost> = {}): Promise<void> {
-    const { compactor, compressor } = this.replica;
+  async compact(changes: Partial<CleanerHost> = {}): Promise<void> {
+    const { cleaner } = this.replica;
     const host = {
       ...plainHost(this.fs, () => this.checkpoint()),
       segmentBytesMax: this.limits.segmentBytesMax,
       keyBytesMax: this.keyBytesMax,
       ...changes,
     };
-    await compactor.run(host);
-    for (let next = compressor.nextFrom(0); next !== undefined; next = compressor.nextFrom(0))
-      await compressor.compress(next, host);
+    await clean(this.replica, host);
+    for (let next = cleaner.nextToCompress(0); next !== undefined; next = cleaner.nextToCompress(0))
+      await cleaner.compress(next, host);
   }
 
   /** Cuts the power, or kills the process, and opens what is left. */
@@ -309,7 +309,7 @@ export class Mirror {
 }
 
 /** A spill target on a disk that has room for `writeCount` writes. */
-export function shortSpill(fs: FileSystem, writeCount: number): CompactionHost["spill"] {
+export function shortSpill(fs: FileSystem, writeCount: number): CleanerHost["spill"] {
   let left = writeCount;
   return {
     fs,
@@ -321,15 +321,22 @@ export function shortSpill(fs: FileSystem, writeCount: number): CompactionHost["
   };
 }
 
+/** Makes passes until nothing is due. */
+export async function clean({ cleaner }: PartitionMachine, host: CleanerHost): Promise<void> {
+  while (await cleaner.pass(host));
+}
+
 /** A host without limits that joins no segments. */
-export function plainHost(fs: FileSystem, save: () => Promise<void>): CompactionHost {
+export function plainHost(fs: FileSystem, save: () => Promise<void>): CleanerHost {
   return {
     segmentBytesMax: 0,
     keyBytesMax: 16 * MIB,
     seed: 1,
     spill: shortSpill(fs, Number.POSITIVE_INFINITY),
     pace: () => Promise.resolve(),
-    withRoom: (rewrite) => rewrite(),
+    withRoom: (_bytes, write) => write(),
+    requireRoom: () => Promise.resolve(),
+    cancelDelayed: () => Promise.resolve(),
     save,
   };
 }

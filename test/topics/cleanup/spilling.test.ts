@@ -161,7 +161,7 @@ for (const keyBytesMax of [500, 1_000_000]) {
     const { history, mirror } = await dueMirror(rounds(100, 2), SMALL, keyBytesMax);
     await mirror.compact({
       segmentBytesMax: 3_000,
-      async withRoom(rewrite) {
+      async withRoom(_bytes, rewrite) {
         await mirror.log.trimBefore(toOffset(20));
         await rewrite();
       },

@@ -20,7 +20,7 @@ import type { TransactionCommand } from "../../../src/topics/transactions/comman
 import { flipBit, readFile } from "../../storage/fixture.ts";
 import { makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { isAtLeast, shareOfTier } from "../../support/tier.ts";
-import { plainHost } from "../cleanup/mirror.ts";
+import { clean, plainHost } from "../cleanup/mirror.ts";
 import { KeyedTopic } from "./keyed-topic.ts";
 import { integersFrom } from "./support.ts";
 
@@ -188,7 +188,7 @@ for (const seed of shareOfTier(seedsFromEnv(isAtLeast("release") ? 60 : 12), 3))
       const marksBefore = random(2) * end;
       for (const before of [0, marksBefore])
         topic.apply({ kind: "compact", endOffset: end, cleanOffset: end, marksBefore: before });
-      await topic.replica.compactor.run(host());
+      await clean(topic.replica, host());
       for (const [offset, { key, isTombstone }] of committed)
         if (key !== "" && (latest.get(key) !== offset || (isTombstone && offset < marksBefore)))
           committed.delete(offset);
@@ -198,7 +198,7 @@ for (const seed of shareOfTier(seedsFromEnv(isAtLeast("release") ? 60 : 12), 3))
       const endOffset = topic.status().nextOffset;
       transact({ kind: "erase-aborted", endOffset });
       await topic.save();
-      await topic.replica.eraser.run(host());
+      await clean(topic.replica, host());
       transact({ kind: "forget-aborted", endOffset });
       assert.equal(topic.replica.state.transactions.forgottenEnd, endOffset);
     };

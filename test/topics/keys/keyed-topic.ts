@@ -25,7 +25,7 @@ import { PartitionMachine } from "../../../src/topics/replica/partition-machine.
 import { PartitionState } from "../../../src/topics/state/partition-state.ts";
 import type { Enlistment } from "../../../src/topics/transactions/commands.ts";
 import { checkedOptions } from "../../storage/fixture.ts";
-import { plainHost } from "../cleanup/mirror.ts";
+import { clean, plainHost } from "../cleanup/mirror.ts";
 import { recordsOf } from "./support.ts";
 
 /** What a checkpoint has of a topic. */
@@ -150,7 +150,10 @@ export class KeyedTopic implements RecordSource {
   async compact(): Promise<void> {
     const { nextOffset: endOffset } = this.status();
     this.apply({ kind: "compact", endOffset, cleanOffset: 0, marksBefore: 0 });
-    await this.replica.compactor.run(plainHost(this.#fs, async () => void (await this.save())));
+    await clean(
+      this.replica,
+      plainHost(this.#fs, async () => void (await this.save())),
+    );
   }
 
   /** As a checkpoint does. */

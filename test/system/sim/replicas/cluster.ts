@@ -248,7 +248,7 @@ function describe({ server, node, entry, raft, machine, checkpointer }: PlacedRe
     `entries ${journal.firstIndex(replicaId)} to ${journal.lastIndex(replicaId)}`,
     `applied ${raft.appliedIndex}`,
     checkpointer.isInstalling && "copying",
-    machine.compactor.isDue && "compacting",
+    machine.isCompacting && "compacting",
     machine.eraser.isDue && "erasing",
     machine.keyEraser.isDue && "erasing keys",
   ];

@@ -1,7 +1,7 @@
 /* One generator for each kind of replicated command. A new kind does not compile until it has one. */
 import { AbortSource } from "../../../../src/base/abortable.ts";
 import { ERASE_AUTO, ERASE_OFF, ERASE_ON } from "../../../../src/base/setting-definitions.ts";
-import { nextEnd } from "../../../../src/topics/cleanup/compactor.ts";
+import { nextEnd } from "../../../../src/topics/cleanup/compaction-plan.ts";
 import { type GroupSettings, ORDER_TOTAL } from "../../../../src/topics/definitions/settings.ts";
 import { nextErasedEnd } from "../../../../src/topics/erasure/aborted-eraser.ts";
 import {
@@ -173,7 +173,10 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
     },
   ],
   "transaction erase-aborted": [2, eraseAborted],
-  "transaction forget-aborted": [1, ({ leader }) => leader.node.work.retention.planCompaction()],
+  "transaction forget-aborted": [
+    1,
+    ({ leader }) => leader.node.work.retention.planner.planCompaction(),
+  ],
   "transaction pack-producers": [
     1,
     (turn) => turn.proposeToTransaction({ kind: "pack-producers", countMax: 2 }),

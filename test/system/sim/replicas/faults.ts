@@ -284,7 +284,7 @@ export class Faults {
       .filter(({ server }) => server !== late && !this.#absent.has(server))
       .map(({ server, node, checkpointer }) =>
         cluster.attempt(server, async () => {
-          await node.work.retention.compactAll(Number.POSITIVE_INFINITY);
+          await node.work.retention.workers.cleanAll(Number.POSITIVE_INFINITY);
           await checkpointer.checkpoint();
         }),
       );

@@ -2,6 +2,7 @@ import type { Edit } from "../../../support/edited-sources.ts";
 import type { FocusName } from "./focus.ts";
 
 const MACHINE = "src/topics/replica/partition-machine.ts";
+const CLEANER = "src/topics/cleanup/cleaner.ts";
 const ERASER = "src/topics/erasure/key-eraser.ts";
 
 interface Mutant {
@@ -67,7 +68,13 @@ export const REPLICA_MUTANTS: Readonly<Record<string, Mutant>> = {
   "keeps the erased records of its open segment": {
     violation: /which is (erased|hidden)|has not removed|differ at/,
     focus: "erasures",
-    edits: [[ERASER, "if (wasOpen) log.roll();", "if (wasOpen) return;"]],
+    edits: [
+      [
+        CLEANER,
+        "if (visit.compacts || visit.removed.rangeCount > 0)",
+        "$& if (!visit.segments[0].isOpen)",
+      ],
+    ],
   },
 };
 
