@@ -269,7 +269,7 @@ const ORDER_WITHIN: Record<string, readonly string[]> = {
     ...["definitions", "records"],
     ...["groups", "delays", "schedules", "transactions", "producers", "state"],
     ...["reading", "keys", "cleanup", "erasure", "replica"],
-    ...["backup", "delivery", "jobs"],
+    ...["backup", "delivery", "jobs", "expiry"],
   ],
   archive: ["stores", "format", "verifying", "writing", "restoring", "cuts"],
 };
@@ -389,6 +389,8 @@ const UNFILTERED_READERS = {
     "A job can follow an open transaction. It returns only committed records.",
   "topics/jobs/postponed-erasure.ts":
     "It reads the keys of unfinished jobs, and returns no record.",
+  "topics/expiry/latest-deadlines.ts":
+    "The latest record of a key can follow an open transaction. It returns no record.",
   "topics/jobs/key-jobs.ts": "A job can follow an open transaction. It returns no record.",
   "topics/reading/reader.ts": "It is the filter.",
   "topics/replica/partition-machine.ts": "The key index and the conflict window cover all records.",

@@ -21,6 +21,8 @@ interface Jump {
   readonly atMs: number;
   /** The wall clock less the monotonic clock before the jump. */
   readonly differenceUs: number;
+  /** What the wall clock showed then. */
+  readonly wallUs: number;
   /** It was inferred at the start from the time of the last append. An idle or stopped server looks the same. */
   readonly isInferred: boolean;
 }
@@ -65,8 +67,9 @@ export class ClockWatch {
    * the time of the cluster's majority. The result is empty if they all agree with the wall clock.
    *
    * @param lifetimeMs of what expires. A jump that was observed counts for this long, so that it shortens no lifetime
+   * @param startUs when the lifetime began. An earlier jump cannot shorten it
    */
-  otherTimesUs(lifetimeMs: number): readonly number[] {
+  otherTimesUs(lifetimeMs: number, startUs = 0): readonly number[] {
     const { clock, peerOffsetsUs } = this.#options;
     const differenceUs = this.#look();
     const nowMs = clock.monotonicMs();
@@ -78,6 +81,7 @@ export class ClockWatch {
     if (isAgreed && this.#jumps.length === 0) return NONE;
     const differencesUs = isAgreed ? [] : [differenceUs + this.#clusterAheadUs];
     for (const jump of this.#jumps) {
+      if (startUs > jump.wallUs - FAR_US / 2) continue;
       const doubtMs = jump.isInferred ? DOUBT_MS : Math.max(DOUBT_MS, lifetimeMs);
       const isUndone = differenceUs - jump.differenceUs <= FAR_US;
       if (!isUndone && nowMs - jump.atMs < doubtMs) differencesUs.push(jump.differenceUs);
@@ -89,6 +93,13 @@ export class ClockWatch {
   earliestUs(lifetimeMs: number): number {
     const wallUs = this.#options.clock.wallUs();
     return Math.min(wallUs, ...this.otherTimesUs(lifetimeMs));
+  }
+
+  /** By how much the wall clock may be ahead. See {@link otherTimesUs}. */
+  doubtUs(startUs: number, lifetimeMs: number): number {
+    const timesUs = this.otherTimesUs(lifetimeMs, startUs);
+    if (timesUs.length === 0) return 0;
+    return Math.max(0, this.#options.clock.wallUs() - Math.min(...timesUs));
   }
 
   /** Notes a jump since the last call. @returns the wall clock less the monotonic clock */
@@ -109,7 +120,8 @@ export class ClockWatch {
   }
 
   #note(atMs: number, afterUs: number, aheadUs: number, isInferred: boolean): void {
-    const jump = { atMs, differenceUs: afterUs - aheadUs, isInferred };
+    const wallUs = afterUs + atMs * 1_000;
+    const jump = { atMs, wallUs, differenceUs: afterUs - aheadUs, isInferred };
     this.#jumps = [...this.#jumps.slice(1 - JUMPS_KEPT), jump];
     this.#options.logger.warn(
       "The clock is far ahead of the last known time; retention by age is paused for an hour",

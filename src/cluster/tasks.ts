@@ -9,11 +9,11 @@
 import type { ControlLoop } from "./control/control-loop.ts";
 import { announceReplicationFactors } from "./control/replication-factors.ts";
 import { WORKER_SIZE_FACTORS } from "./maintenance/cleaner-workers.ts";
+import { expireKeys } from "./maintenance/key-expiry.ts";
 import { KeyIndexer } from "./maintenance/key-indexer.ts";
 import { OVERDUE_CHECK_MS } from "./maintenance/overdue.ts";
 import type { ReplicaHealth } from "./maintenance/replica-health.ts";
 import { scrubberOf } from "./maintenance/scrubber.ts";
-import { StreamExpiry } from "./maintenance/stream-expiry.ts";
 import type { NodeView } from "./node-view.ts";
 import type { NodeWork } from "./status/metrics.ts";
 import { SOON_MS, type Task } from "./task-runner.ts";
@@ -46,7 +46,6 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
   const { producers } = node.stateMemory;
   const scrubber = scrubberOf(node, signal);
   const indexer = new KeyIndexer(node, signal);
-  const streams = new StreamExpiry(node, signal);
   const cleanup = every(node.settings.retentionIntervalMs);
   // Slightly later, so that a compaction can begin in the round that has planned it.
   const rewriting = { ...cleanup, firstMs: cleanup.everyMs + SOON_MS };
@@ -95,7 +94,7 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
       task("skip the tombstones of queues", every(5_000), () => {
         for (const { handle } of node.replicaIndex.using("groups")) handle.groups.passTombstones();
       }),
-      task("delete expired streams", cleanup, () => streams.deleteExpired()),
+      task("expire keys", CONTROL, () => expireKeys(node)),
       task("announce reads by key", INDEXING, () => indexer.announce()),
       task("index keys", INDEXING, () => indexer.catchUp()),
       task("move leaders without a key index", INDEXING, () => control.leaders.leaveUnindexed()),

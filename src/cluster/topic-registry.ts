@@ -1,5 +1,6 @@
 import { ByteWriter } from "../base/bytes.ts";
 import { assert, hasReason, isFatal, ProglogError, withOutcome } from "../base/errors.ts";
+import { LEVELS, needLevel } from "../base/features.ts";
 import { forEachOf } from "../base/for-each.ts";
 import { topicIdsOf } from "../base/generations.ts";
 import { topicOfName } from "../base/partitions.ts";
@@ -98,6 +99,8 @@ export class TopicRegistry implements Topics {
     checkTopicName(name);
 
     const given = { ...initial, ...TOPIC_SETTING_TABLE.check(settings) };
+    if (given.keyTtlMs !== undefined)
+      needLevel(this.#node.hasLevel, LEVELS.keyExpiry, "set key-ttl");
     const isPartitioned = (given.partitions ?? 1) > 1;
     const checked = isPartitioned ? given : TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS);
     const entries = await this.#createEntries(name, checked, restoreSource);

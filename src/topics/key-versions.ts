@@ -37,6 +37,7 @@ export async function findLastRecords(
   { caller, reserver }: VersionReader,
 ): Promise<KeyVersions> {
   await topic.confirm({ caller });
+  await topic.expiry.pass({ keys, isPrefix: false }, caller);
   const { logEndOffset: since, nextOffset } = topic.status();
   const versions: (KeyVersion | undefined)[] = [];
   // Records that are in the index and below the stable offset are read together.

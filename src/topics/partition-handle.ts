@@ -30,6 +30,9 @@ import type { DeadLetterMemory } from "./delivery/dead-letter-planner.ts";
 import type { GroupBugListener, OtherPartitions } from "./delivery/led-groups.ts";
 import { LossCount } from "./delivery/loss-count.ts";
 import { type DelayHost, Releaser } from "./delivery/releaser.ts";
+import type { ExpiryHost } from "./expiry/host.ts";
+import { KeyExpiry, noneWritten } from "./expiry/key-expiry.ts";
+import { withKeyTtl } from "./expiry/key-ttl.ts";
 import { GroupsHandle } from "./groups-handle.ts";
 import { Keeper, type KeepingTrim } from "./jobs/keeper.ts";
 import { JobsHandle } from "./jobs-handle.ts";
@@ -69,16 +72,23 @@ import type {
   Waiting,
   WaitingReader,
 } from "./records/reads.ts";
-import { clientTimeBytesOf } from "./records/record.ts";
+import {
+  clientTimeBytesOf,
+  encodeRecords,
+  type RecordFields,
+  SERVER_WRITER,
+} from "./records/record.ts";
 import { type AnnotatedBatch, annotateBatch } from "./records/server-headers.ts";
 import { nameOfDeletionsKey } from "./records/stream-keys.ts";
 import { findStreamRecords, refuseStreamRecords } from "./records/stream-records.ts";
+import { findExpiring } from "./records/ttl.ts";
 import { PartitionUsage } from "./records/usage.ts";
 import type { PartitionChanges } from "./replica/changes.ts";
 import type { PartitionMachine } from "./replica/partition-machine.ts";
 import { Schedules } from "./schedules/schedules.ts";
 import type { UnchangedHashes } from "./state/batches.ts";
 import type { CommandOf, ProposedAppend, ProposedCommand } from "./state/commands.ts";
+import { mayHaveDeadlines } from "./state/deadlines.ts";
 import {
   type ErasureStep,
   type PromisedErasure,
@@ -139,6 +149,7 @@ interface PartitionHandleOptions {
   readonly otherPartitions: OtherPartitions;
   readonly deadLetterMemory: DeadLetterMemory;
   readonly delayHost: DelayHost;
+  readonly expiryHost: ExpiryHost;
   /** See `ScheduleHost.admit`. */
   readonly admitSchedule: (bytes: number) => void;
   /** Reserves the memory of a deferred change of a job, if there is any. */
@@ -153,6 +164,7 @@ export class PartitionHandle implements Partition {
   readonly groups: GroupsHandle;
   readonly jobs: JobsHandle;
   readonly keeper: Keeper;
+  readonly expiry: KeyExpiry;
   readonly changes: PartitionChanges;
   /** See `definitions/id-base.ts`. */
   readonly idBase: number;
@@ -181,6 +193,8 @@ export class PartitionHandle implements Partition {
   #uncommitted: PartitionView | undefined;
   /** Proposed updates that turn on `stampWriter`. The appends that follow them are stamped already. */
   #stampingUpdates = 0;
+  /** The same for `keyTtlMs`. The appends that follow them are not refused for lack of it. */
+  #keyTtlUpdates = 0;
 
   constructor(options: PartitionHandleOptions) {
     const { entry, replica, raft, isSynced, usage, clock, hasLevel, topicsBefore, delayHost } =
@@ -237,6 +251,16 @@ export class PartitionHandle implements Partition {
     });
     this.jobs = new JobsHandle(this.groups, this.delays, options.admitJobChange);
     this.keeper = new Keeper(this.groups.led, raft);
+    this.expiry = new KeyExpiry({
+      topicId: entry.id,
+      replica,
+      raft,
+      clock,
+      hasLevel,
+      host: options.expiryHost,
+      append: (records, unchanged) => this.#appendOwn(records, unchanged),
+      expired: (keyCount) => this.usage.expired(keyCount),
+    });
   }
 
   get info(): TopicInfo {
@@ -286,6 +310,44 @@ export class PartitionHandle implements Partition {
 
   produce(batch: ProduceBatch, options: Appending = {}): Promise<Acknowledgement> {
     if (this.#held !== undefined) return this.#held.then(() => this.produce(batch, options));
+    if (!mayHaveDeadlines(this.#replica.state)) return this.#producePassed(batch, options);
+    const { isLeaderReady, leaderReplicaId, replicaId } = this.#raft;
+    // A new leader does not know all deadlines yet.
+    if (!isLeaderReady && leaderReplicaId === replicaId) {
+      const confirming = noneWritten(this.#raft.readIndex(options.caller));
+      return this.#holdUntil(confirming, () => this.produce(batch, options));
+    }
+    const passing = this.expiry.passBatch(recordsOf(batch), batch.unchanged?.keys, options.caller);
+    if (passing === undefined) return this.#producePassed(batch, options);
+    return this.#holdUntil(passing, () => this.#producePassed(batch, options));
+  }
+
+  /** See `ExpiringPartition.append`. */
+  async #appendOwn(fields: readonly RecordFields[], unchanged: UnchangedKeys): Promise<boolean> {
+    const { since } = unchanged;
+    // Reading the keys would have to wait for the held appends.
+    if (this.#replica.isFarBack(since) || !this.#replica.conflicts.isKnown(since)) return false;
+    const batch = { records: encodeRecords(fields), unchanged, mayHaveTtl: false };
+    const sender = { writer: SERVER_WRITER, usesStreamRecords: true };
+    try {
+      await this.#append(batch, undefined, { sender });
+      return true;
+    } catch (thrown) {
+      if (hasReason(thrown, "KEY_CHANGED") || hasReason(thrown, "CONDITION_EXPIRED")) return false;
+      throw thrown;
+    }
+  }
+
+  /** Appends a batch whose keys are not overdue. */
+  #producePassed(given: ProduceBatch, options: Appending): Promise<Acknowledgement> {
+    const { keyTtlMs } = this.#replica.state.settings;
+    const batch = keyTtlMs
+      ? {
+          ...given,
+          records: withKeyTtl(recordsOf(given), keyTtlMs, given.mayHaveTtl),
+          mayHaveTtl: true,
+        }
+      : given;
     const kafkaProducer = ownedBy(options.owner, batch.kafkaProducer);
     return kafkaProducer === undefined || this.#replica.state.restore === undefined
       ? this.#append(batch, kafkaProducer, options)
@@ -406,6 +468,7 @@ export class PartitionHandle implements Partition {
       transaction: batch.transaction,
       stored: isKept ? records.stored : undefined,
       keptTombstones,
+      hasTtl: this.#hasTtl(batch, sent),
       records,
     };
     const startMs = this.#clock.monotonicMs();
@@ -454,6 +517,14 @@ export class PartitionHandle implements Partition {
       return undefined;
     const { maxRecordBytes } = this.#replica.effectiveSettings;
     return keptTombstonesOf(recordsOf(batch), maxRecordBytes - ENVELOPE_BYTES_MAX);
+  }
+
+  #hasTtl({ mayHaveTtl }: ProduceBatch, sent: RecordSpans): true | undefined {
+    if (this.#replica.state.settings.keyTtlMs || this.#keyTtlUpdates > 0) return true;
+    if (mayHaveTtl === false || sent instanceof KeptBatch) return undefined;
+    // Below the feature level, even a `ttl` of 0 is refused.
+    const isRefused = mayHaveTtl && !this.#hasLevel(LEVELS.keyExpiry);
+    return isRefused || findExpiring(sent) >= 0 ? true : undefined;
   }
 
   get #isStamped(): boolean {
@@ -752,7 +823,10 @@ export class PartitionHandle implements Partition {
 
   /** Changes settings, which the caller has checked; see `Topics.update`. */
   async update(changes: TopicSettings, cleared: readonly StoredSettingName[]): Promise<TopicInfo> {
-    const stamping = changes.stampWriter ?? 0;
+    if (changes.keyTtlMs !== undefined || cleared.includes("keyTtlMs"))
+      needLevel(this.#hasLevel, LEVELS.keyExpiry, "set key-ttl");
+    const [stamping, expiring] = [changes.stampWriter ?? 0, changes.keyTtlMs ? 1 : 0];
+    this.#keyTtlUpdates += expiring;
     this.#stampingUpdates += stamping;
     try {
       const isNamed = (name: keyof TopicSettings & StoredSettingName) =>
@@ -773,6 +847,7 @@ export class PartitionHandle implements Partition {
       await this.#propose({ kind, changes, cleared }, "settings", { makesRoom });
     } finally {
       this.#stampingUpdates -= stamping;
+      this.#keyTtlUpdates -= expiring;
     }
     return this.info;
   }
@@ -969,6 +1044,7 @@ export class PartitionHandle implements Partition {
     this.groups.end(this.#gone);
     this.jobs.endPolls();
     this.delays.close();
+    this.expiry.stop();
     this.#replica.reader.waiting.close(this.#gone);
     this.#replica.withKafkaOpen.waiting.close(this.#gone);
     this.#replica.uncommitted.waiting.close(this.#gone);

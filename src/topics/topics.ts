@@ -22,6 +22,7 @@ import type {
 } from "./delivery/calls.ts";
 import type { QuotaLimit } from "./delivery/quota.ts";
 import type { PartitionDelays } from "./delivery/releaser.ts";
+import type { KeyExpiry } from "./expiry/key-expiry.ts";
 import type { GroupActivity } from "./groups/activity.ts";
 import type { DeadLetter } from "./groups/dead-letters/listing.ts";
 import type { Failure } from "./groups/failures.ts";
@@ -88,6 +89,8 @@ export interface TopicInfo {
 export interface ProduceBatch {
   /** False saves the search for them. */
   readonly mayHaveTombstones?: boolean | undefined;
+  /** False saves the search for the field `ttl`. */
+  readonly mayHaveTtl?: boolean | undefined;
   /** Its tombstones are null values of a Kafka producer. */
   readonly isFromKafka?: boolean | undefined;
   /**
@@ -409,6 +412,7 @@ export interface Partition extends PartitionView {
   readonly deduplication: DeduplicationStatus | undefined;
   /** Whether the topic remembers the ID of a record that retention or a trim has removed. */
   readonly hasTrimmedIds?: boolean;
+  readonly expiry: Pick<KeyExpiry, "pass">;
   readonly groups: PartitionGroups;
   readonly delays: PartitionDelays;
   readonly jobs: PartitionJobs;

@@ -6,7 +6,6 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { ERASE_OFF } from "../../src/base/setting-definitions.ts";
-import { StreamExpiry } from "../../src/cluster/maintenance/stream-expiry.ts";
 import { callerOf } from "../../src/cluster/waiting.ts";
 import { RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
 import { appendBatch } from "../../src/service/log/narrow-append.ts";
@@ -231,23 +230,10 @@ test("a PUT or DELETE that finds a stream expired appends its tombstone", async 
   assert.deepEqual(await deleted(), ["a", "b"]);
 });
 
-test("the leader finds all expired streams, although it has room for few timers", async (t) => {
-  const { clock, deleted, node, send } = await start(t);
-  const { deleteExpired } = StreamExpiry.prototype;
-  t.mock.method(StreamExpiry.prototype, "deleteExpired", async () => {});
-  const expiry = new StreamExpiry(node.work, new AbortController().signal, 2);
-  const seconds = [6, 2, 4, 1, 5, 3];
-  for (const count of seconds) await send("PUT", `${count}`, "x", ttl(count));
-  for (let passed = 0; passed <= seconds.length; passed += 1) {
-    await Promise.all([deleteExpired.call(expiry), clock.advance(1_110)]);
-    assert.equal((await deleted()).join(""), "123456".slice(0, passed));
-  }
-});
-
 test("a topic without expiring streams is not searched for them", async (t) => {
   const { clock, node, produce, send } = await start(t);
   const { keys, reader } = node.work.replicas.find("t").machine;
-  const [find, read] = [t.mock.method(keys, "find"), t.mock.method(reader, "readKept")];
+  const [find, read] = [t.mock.method(keys, "use"), t.mock.method(reader, "readKept")];
   await produce(keyed("a", ""));
   await clock.advance(ROUND_MS);
   assert.equal(find.mock.callCount(), 0);
@@ -255,7 +241,7 @@ test("a topic without expiring streams is not searched for them", async (t) => {
   await clock.advance(2_000);
   for (const method of [find, read]) method.mock.resetCalls();
   await clock.advance(3 * ROUND_MS);
-  assert.deepEqual([find.mock.callCount(), read.mock.callCount()], [1, 0]);
+  assert.deepEqual([find.mock.callCount(), read.mock.callCount()], [0, 0]);
 });
 
 test("neither an upgrade nor a copy deletes the streams that had expired before", async (t) => {

@@ -50,6 +50,7 @@ export class FakeTopic implements Partition {
   readonly freshness = new FreshnessState();
   readonly changes = new PartitionChanges();
   readonly deduplication = undefined;
+  readonly expiry = { pass: () => undefined };
   info: TopicInfo;
   readonly usage = new PartitionUsage();
   /** How often it was read (but for `readTail`) and followed: for tests of back-pressure and of polling. */

@@ -1,11 +1,8 @@
 import { hasReason } from "../../base/errors.ts";
 import type { DeletionCause } from "../../topics/records/deletion-cause.ts";
-import { encodeRecords } from "../../topics/records/record.ts";
+import { encodeRecords, SERVER_WRITER } from "../../topics/records/record.ts";
 import { DELETED_LABEL } from "../../topics/records/stream-keys.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
-
-/** The value of the header `proglog-writer`, in a topic that adds it. */
-const WRITER = "proglog";
 
 /**
  * Appends a tombstone for each key.
@@ -24,7 +21,10 @@ export async function deleteKeys(
     keys.map((key) => ({ key, label: DELETED_LABEL, isTombstone: true, cause })),
   );
   try {
-    await handle.produce({ records, unchanged: { keys, since } }, { sender: { writer: WRITER } });
+    await handle.produce(
+      { records, unchanged: { keys, since } },
+      { sender: { writer: SERVER_WRITER } },
+    );
     return true;
   } catch (thrown) {
     if (hasReason(thrown, "KEY_CHANGED") || hasReason(thrown, "CONDITION_EXPIRED")) return false;

@@ -10,6 +10,7 @@ import { askStanding, REPLICA_PROTOCOL, type ReplicaHandlers } from "../peers/re
 import type { DamagedReplica, LocalReplica } from "../replicas/reconciler.ts";
 import { CatalogueCheck } from "./catalogue-check.ts";
 import { HistoryChecks } from "./history-checks.ts";
+import { expiryHandlers } from "./key-expiry.ts";
 import { keyIndexHandlers } from "./key-indexer.ts";
 import { type LaggingReplica, missingBytesOf } from "./missing-bytes.ts";
 import type { OtherReplica } from "./open-cases.ts";
@@ -112,6 +113,7 @@ export class ReplicaHealth {
       },
       finishErasure: (wanted) => this.#node.purge.finish(wanted),
       ...keyIndexHandlers(this.#node),
+      ...expiryHandlers(this.#node),
     };
     return REPLICA_PROTOCOL.serve(splitTag(request), (kind, fields) => handlers[kind](fields));
   }

@@ -1,6 +1,7 @@
 /* The requests of PeerService.CallReplicas: `[tag u8]` and the fields. What a kind of request holds never changes. */
 
 import { type Decoded, FLAG, INTEGER, listOf, optional, struct } from "../../base/codec.ts";
+import { TOUCHED_KEYS } from "../../topics/expiry/host.ts";
 import { FINGERPRINT } from "../../topics/state/fingerprints.ts";
 import { ERASED_TOMBSTONES } from "../../topics/state/tombstone-removal.ts";
 import type { PeerCalls } from "./peers.ts";
@@ -51,6 +52,12 @@ const REPLICA_CALLS = {
     tag: 11,
     request: struct({ ...REPLICA, endOffset: INTEGER, index: INTEGER }),
     response: FLAG,
+  },
+  /** See `ExpiryHost.askLeader`. It exists from feature level 26 on. */
+  expireKeys: {
+    tag: 62,
+    request: struct({ partitionId: INTEGER, touched: TOUCHED_KEYS }),
+    response: optional(INTEGER),
   },
 };
 

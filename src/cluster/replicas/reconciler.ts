@@ -22,6 +22,7 @@ import type { NodeContext } from "../context.ts";
 import { orDiskFull } from "../waiting.ts";
 import type { CatalogueCheckpointer, CatalogueClient } from "./catalogue-replica.ts";
 import { DivergedReplicas } from "./diverged-replicas.ts";
+import { ExpiryHosts } from "./expiry-host.ts";
 import {
   createPartition,
   type LocalEntry,
@@ -95,6 +96,7 @@ function delayHostOf(
 export class Reconciler {
   readonly diverged: DivergedReplicas;
   readonly #context: NodeContext;
+  readonly #expiryHosts: ExpiryHosts;
   readonly #catalogue: CatalogueClient;
   readonly #memory: ReplicaMemory;
   readonly #open = new Map<number, LocalReplica>();
@@ -115,6 +117,7 @@ export class Reconciler {
   constructor(context: NodeContext, catalogue: CatalogueClient, memory: ReplicaMemory) {
     this.#memory = memory;
     this.#context = context;
+    this.#expiryHosts = new ExpiryHosts(context);
     this.#catalogue = catalogue;
     this.diverged = new DivergedReplicas(context);
   }
@@ -579,6 +582,10 @@ export class Reconciler {
         this.#otherPartitions(entry.id).map(({ machine }) => machine.state.groups),
       deadLetterMemory: { free: () => this.#memory.deadLetterRoom(replica) },
       delayHost: delayHostOf(this.#context, entry),
+      expiryHost: this.#expiryHosts.of(
+        entry.id,
+        () => this.#context.directory.leaderOf(checkpointer)?.nodeId,
+      ),
       admitSchedule: (bytes) => this.#memory.admitSchedule(replica, bytes),
       admitJobChange: () => this.#memory.admitJobChange(replica),
       idTableSize: this.#context.settings.idTableSize,

@@ -1,5 +1,6 @@
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type { PartitionMachine } from "../../topics/replica/partition-machine.ts";
+import { mayHaveDeadlines } from "../../topics/state/deadlines.ts";
 import { erasesKeys } from "../../topics/state/erasure-point.ts";
 import type { LocalReplica, Reconciler } from "./reconciler.ts";
 
@@ -22,7 +23,7 @@ const USES = {
     !state.transactions.isUnused ||
     state.erasure.id > 0,
   keyIndex: ({ keys, idIndex }) => keys.isWanted || idIndex?.index.isWanted === true,
-  streams: ({ state }) => state.streamRecords.end > state.startOffset,
+  deadlines: ({ state }) => mayHaveDeadlines(state),
   compression: ({ state }) => state.settings.compression === 1,
 } satisfies Record<string, (machine: PartitionMachine, name: string) => boolean>;
 

@@ -73,7 +73,7 @@ export class Participant {
     caller: Abortable,
   ): Promise<ResponseOf<"appendReporting">> {
     // Each condition has its own offset. They are checked up to the end now, and from there on when the batch is applied.
-    const since = await check(topic, conditions);
+    const since = await check(topic, conditions, caller);
     this.#node.stateMemory.transactions.admitNative(topic);
     const keys = conditions.flatMap((condition) => condition.keys);
     const unchanged = keys.length === 0 ? undefined : { since, keys };
@@ -107,7 +107,7 @@ export class Participant {
   ): Promise<ResponseOf<"validate">> {
     replica.machine.cutHooks.isInput = true;
     await replica.handle.confirm({ caller });
-    await check(replica, conditions);
+    await check(replica, conditions, caller);
     return {};
   }
 
@@ -157,8 +157,12 @@ function nativeEnlistment(key: Enlistment["key"], owner = ""): Enlistment {
 async function check(
   { entry, handle, machine }: LocalReplica,
   conditions: readonly UnchangedKeys[],
+  caller: Abortable,
 ): Promise<number> {
   const { conflicts, state } = machine;
+  const touched = { keys: conditions.flatMap(({ keys }) => keys), isPrefix: false };
+  const passing = conditions.length === 0 ? undefined : handle.expiry.pass(touched, caller);
+  if (passing !== undefined) await passing;
   const findUnknown = () => conditions.find(({ since }) => !conflicts.isKnown(since))?.since;
   for (let since = findUnknown(); since !== undefined; since = findUnknown()) {
     const expired = cannotLookBack(entry.name, since, state.nextOffset);

@@ -28,8 +28,9 @@ import { delayConflict } from "./stable-offset.ts";
 export interface AppendRequest extends TopicRequest, LeaderBatch {
   /** Stored records (`topics/records/record.ts`), which have not been validated yet. {@link checkAppend} may replace them. */
   records: RecordSpans;
-  /** {@link checkAppend} sets it. */
+  /** {@link checkAppend} sets these two. */
   mayHaveTombstones?: boolean;
+  mayHaveTtl?: boolean;
   /** The bytes of the records, once {@link checkOnce} has accepted them. */
   checkedBytes?: number;
   /** The pooled buffer of a stream's records. The batch holds it, and releases it when it has been acknowledged. */
@@ -136,7 +137,7 @@ export const OPEN_PRODUCER = operation(
 export function checkAppend(request: AppendRequest, limits: RequestLimits): number {
   if (request.invalid !== undefined) throw request.invalid;
   checkConditions(request);
-  const { deletionCount } = checked;
+  const { deletionCount, ttlCount } = checked;
   let { byteCount, fault } = survey(request.records);
   if (fault?.text === HAS_SERVER_HEADER) {
     request.records = dropServerHeaders(request.records);
@@ -146,6 +147,7 @@ export function checkAppend(request: AppendRequest, limits: RequestLimits): numb
   const { count } = records;
   request.mayHaveTombstones =
     records instanceof KeptBatch ? records.hasNullValue : checked.deletionCount !== deletionCount;
+  request.mayHaveTtl = checked.ttlCount !== ttlCount;
   checkBatchSize(request.oversize ?? { byteCount, recordCount: count }, limits);
   if (fault !== undefined) throw recordInvalid(fault.recordNumber, fault.text);
   if (request.options !== undefined) checkOptions(request.options, count);

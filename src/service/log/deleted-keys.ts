@@ -5,23 +5,35 @@ import { STREAM_STATE_PREFIX, topicOfName } from "../../base/partitions.ts";
 import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
 import { isTombstone } from "../../topics/records/record.ts";
 import { findStreamRecords } from "../../topics/records/stream-records.ts";
+import { ttlMsOf } from "../../topics/records/ttl.ts";
 import { nameOfKey, WHOLE_TOPIC } from "../access/topic-use.ts";
 import type { RequestContext } from "../context.ts";
 
 interface CheckedBatch {
   readonly records: RecordSpans;
   readonly mayHaveTombstones?: boolean;
+  readonly mayHaveTtl?: boolean;
 }
 
 /** The key of each tombstone, as a byte string. It is empty if the tombstone has none. */
 export function deletedKeysOf({ mayHaveTombstones, records }: CheckedBatch): string[] {
-  if (mayHaveTombstones === false) return [];
-  const { bytes, starts, ends, count } = records;
+  return mayHaveTombstones === false ? [] : keysOf(records, isTombstone);
+}
+
+/** The keys of the records that have a `ttl` of their own. */
+function expiringKeysOf({ mayHaveTtl, records }: CheckedBatch): string[] {
+  return mayHaveTtl === false ? [] : keysOf(records, (record) => ttlMsOf(record) !== undefined);
+}
+
+function keysOf(
+  { bytes, starts, ends, count }: RecordSpans,
+  isWanted: (record: Uint8Array) => boolean,
+): string[] {
   const key: RecordKey = { start: 0, end: 0, isDeletion: false };
   const names: string[] = [];
   for (let at = 0; at < count; at += 1) {
     const record = bytes.subarray(starts[at], ends[at]);
-    if (!isTombstone(record)) continue;
+    if (!isWanted(record)) continue;
     const hasKey = findKey(record, 0, record.length, key);
     names.push(hasKey ? nameOfKey(record.subarray(key.start, key.end)) : "");
   }
@@ -31,7 +43,7 @@ export function deletedKeysOf({ mayHaveTombstones, records }: CheckedBatch): str
 /** The keys on which a batch needs `delete`. An import can write the state of any stream, and so make it expire. */
 export function keysToAuthorize(batch: CheckedBatch, isImport: boolean): readonly string[] {
   const hasStates = isImport && findStreamRecords(batch.records) !== undefined;
-  return hasStates ? WHOLE_TOPIC.names : deletedKeysOf(batch);
+  return hasStates ? WHOLE_TOPIC.names : [...deletedKeysOf(batch), ...expiringKeysOf(batch)];
 }
 
 /** Logs the deletions of a batch when `appending` has ended. @param name of a topic or a partition */

@@ -44,8 +44,10 @@ export const LOOK_UP = operation(
     checkNoEmptyKey(request.keys);
     const topic = node.topicOf(request);
     if (need === "leader") await topic.confirm({ caller: context });
-    if (need === "leader" && request.readOffset === undefined)
+    if (need === "leader" && request.readOffset === undefined) {
+      await topic.expiry.pass({ keys: request.keys, isPrefix: false }, context);
       await requireCommitted(topic, { keys: request.keys }, context);
+    }
     const readOffset =
       request.readOffset === undefined
         ? topic.status().nextOffset

@@ -6,6 +6,7 @@ import { cannotLookBack, refusalError, refuse } from "../../topics/definitions/e
 import type { UnchangedKeys } from "../../topics/records/appends.ts";
 import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
 import { isTombstone, valueOfRecord } from "../../topics/records/record.ts";
+import { ttlMsOf } from "../../topics/records/ttl.ts";
 import type { Acknowledgement, Appending, Partition, ProduceBatch } from "../../topics/topics.ts";
 import { asksForDelay, nameOfKey, type TopicUse, wideUse } from "../access/topic-use.ts";
 import { ATTEMPTS_MAX, type ExpectedKey } from "./expected-keys.ts";
@@ -16,6 +17,7 @@ import { ATTEMPTS_MAX, type ExpectedKey } from "./expected-keys.ts";
 export function useOfCheckedBatch({
   expected = [],
   fencingToken,
+  mayHaveTtl,
   options = [],
   records,
   unchanged,
@@ -34,7 +36,7 @@ export function useOfCheckedBatch({
     // Such a record could delete a stream, or fence its producers.
     if (name.startsWith(STREAM_STATE_PREFIX)) return wideUse("write the state of a stream");
     const isDeletion = isTombstone(record);
-    if (isDeletion) deleted.add(name);
+    if (isDeletion || (mayHaveTtl !== false && ttlMsOf(record) !== undefined)) deleted.add(name);
     // Readers get the value of a tombstone too.
     if (!isDeletion || valueOfRecord(record).length > 0) names.add(name);
   }

@@ -84,6 +84,10 @@ export class PartitionDeletion {
     const [topic, context] = [this.#topic, this.#context];
     const { selector, validateOnly } = this.#request;
     if (this.#place.endOffset === 0) {
+      await topic.expiry.pass(
+        { keys: [selector.key], isPrefix: selector.isPrefix === true },
+        context,
+      );
       // A list ends at the stable offset, and would omit the keys behind an open transaction.
       const keys = selector.isPrefix ? undefined : [selector.key];
       await requireCommitted(topic, { keys, purpose: "delete keys in" }, context);

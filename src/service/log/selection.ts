@@ -116,8 +116,11 @@ export async function resolveStart(
   const keys = isPrefix ? undefined : key && [key];
   const isSearch = key !== undefined && key.length > 0;
   const mustSeeTombstones = isSearch && consistency === undefined && mayDelete(topic);
-  if (need === "leader" || mustSeeAll || mustSeeTombstones)
-    await topic.confirm({ caller: context });
+  const isConfirmed = need === "leader" || mustSeeAll || mustSeeTombstones;
+  if (isConfirmed) await topic.confirm({ caller: context });
+  // A list of all keys has an empty prefix.
+  if (isConfirmed && key !== undefined && (isSearch || isPrefix))
+    await topic.expiry.pass({ keys: [key], isPrefix: isPrefix === true }, context);
   if (mustSeeAll || (mustSeeTombstones && topic.mayHideHistories))
     await requireNative(topic, { keys }, context);
   if (need === "leader") {

@@ -98,20 +98,24 @@ export class RunWriter {
     return this.#parts.length > 0;
   }
 
-  /** Sets the key of the following values. It must not be below the previous one. A key without values is not written. */
-  setKey(bytes: Uint8Array, start: number, end: number): void {
+  /**
+   * Sets the key of the following values. It must not be below the previous one. A key without values is not written.
+   * @returns false if it is the previous one
+   */
+  setKey(bytes: Uint8Array, start: number, end: number): boolean {
     const key = this.#key;
     const length = end - start;
     const common = Math.min(length, this.#keyBytes);
     let shared = 0;
     while (shared < common && key[shared] === bytes[start + shared]) shared += 1;
-    if (shared === length && length === this.#keyBytes) return;
+    if (shared === length && length === this.#keyBytes) return false;
     const isAbove = shared < common ? bytes[start + shared]! > key[shared]! : length > common;
     assert(isAbove && length <= KEY_BYTES_MAX, "A key of a run is out of order or too long");
     if (this.#pendingCount > 0) this.#writeEntry();
     for (let at = shared; at < length; at += 1) key[at] = bytes[start + at]!;
     this.#keyBytes = length;
     if (shared < this.#sharedBytes) this.#sharedBytes = shared;
+    return true;
   }
 
   /** The values of a key must rise. */

@@ -5,6 +5,7 @@ import { NONE } from "../../storage/sorted-runs/selection.ts";
 import { KEY_INDEX_OFF } from "../definitions/settings.ts";
 import type { PartitionReader } from "../reading/reader.ts";
 import { type BatchAnnotations, type FoundId, ID_HASH_BYTES } from "../records/annotations.ts";
+import { NEVER } from "../records/deadlines.ts";
 import { storedIdOf } from "../records/server-headers.ts";
 import type { PartitionState } from "../state/partition-state.ts";
 import type { AddRecord } from "./key-format.ts";
@@ -22,6 +23,7 @@ function idListerOf(state: PartitionState): AddRecord {
   return (buffer, bytes, start, end, offset) => {
     const hash = state.ids.copyHashAt(offset, known) ? known : storedIdOf(bytes, start, end);
     if (hash !== undefined) buffer.add(elementAt(hash, 0), hash, 1, hash.length, offset);
+    return NEVER;
   };
 }
 
@@ -30,6 +32,7 @@ class IdWindow implements IndexedState {
   readonly settings = { keyIndex: KEY_INDEX_OFF };
   isReadByKey = false;
   readonly deletionsEnd = 0;
+  readonly deadlines = undefined;
   readonly #state: PartitionState;
 
   constructor(state: PartitionState) {

@@ -4,6 +4,7 @@ import type { RecordSpans } from "../../base/bytes.ts";
 import { KIB, MIB } from "../../base/units.ts";
 import type { KeyRange } from "../../storage/sorted-runs/run-format.ts";
 import { SortedBuffer } from "../../storage/sorted-runs/sorted-buffer.ts";
+import { NEVER } from "../records/deadlines.ts";
 import type { RecordRun } from "../records/reads.ts";
 import type { AddRecord } from "./key-format.ts";
 import type { Basis, IndexedRange } from "./removals.ts";
@@ -26,6 +27,8 @@ export class KeyBuffer {
   nextOffset: number;
   /** The size of those records. */
   recordBytes = 0;
+  /** The first of their deadlines. */
+  deadlineUsMin = NEVER;
   readonly keys: SortedBuffer;
   readonly #basis: Basis;
   readonly #bytesMax: number;
@@ -70,17 +73,17 @@ export class KeyBuffer {
    * Hot. Adds the records from number `from` on, which is at {@link nextOffset}, until it is complete.
    * @returns the number of the next record
    */
-  add({ bytes, starts, ends, count }: RecordSpans, from: number): number {
+  add({ bytes, starts, ends, count }: RecordSpans, from: number, timeUs: number): number {
     let record = from;
     for (; record < count && this.nextOffset < this.end; record += 1)
-      this.#addOne(bytes, starts[record]!, ends[record]!, this.nextOffset);
+      this.#addOne(bytes, starts[record]!, ends[record]!, this.nextOffset, timeUs);
     return record;
   }
 
   /** Adds records that were read at {@link nextOffset}, until it is complete. */
-  addRun({ bytes, starts, ends, offsets, count, resumeOffset }: RecordRun): void {
+  addRun({ bytes, starts, ends, offsets, appendTimesUs, count, resumeOffset }: RecordRun): void {
     for (let at = 0; at < count && offsets[at]! < this.end; at += 1)
-      this.#addOne(bytes, starts[at]!, ends[at]!, offsets[at]!);
+      this.#addOne(bytes, starts[at]!, ends[at]!, offsets[at]!, appendTimesUs[at]!);
     this.nextOffset = Math.min(resumeOffset, this.end);
   }
 
@@ -89,8 +92,9 @@ export class KeyBuffer {
     this.end = this.nextOffset;
   }
 
-  #addOne(bytes: Uint8Array, start: number, end: number, offset: number): void {
-    this.#addRecord(this.keys, bytes, start, end, offset);
+  #addOne(bytes: Uint8Array, start: number, end: number, offset: number, timeUs: number): void {
+    const deadlineUs = this.#addRecord(this.keys, bytes, start, end, offset, timeUs);
+    if (deadlineUs < this.deadlineUsMin) this.deadlineUsMin = deadlineUs;
     this.recordBytes += end - start;
     this.nextOffset = offset + 1;
     if (this.isFull) this.complete();

@@ -459,7 +459,7 @@ export class KeyFiles {
       for (const part of parts) runs.push(await part.use());
       if (generation !== this.#generation) return false;
       const content = async function* () {
-        const writer = writerOf(label);
+        const writer = writerOf(label, removals.deadlines);
         yield* mergeRuns(runs, writer, keeps);
         merged.facts = { ...label, listedCount: writer.valueCount, lowestOffset: writer.lowest };
         // The result may take the name of its part.

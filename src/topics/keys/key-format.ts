@@ -8,28 +8,27 @@
  *     [2][key]         the tombstones of a key
  *     [3]              all tombstones
  *     [4][key], [5]    as 2 and 3, for the tombstones that are marked as erasing
- *     [6][key]         the states of HTTP streams that expire, and the tombstones of states, which are marked
+ *     [6][key]         only in the files of 0.22.0: the states of HTTP streams that expire. Their tombstones are marked
+ *     [10]...          the records that have a deadline: see `deadline-format.ts`
  *     [7][key], [8]    as 4 and 5, for those of them that `DeleteKeys` has appended
  */
 
 import { ByteReader, ByteWriter, EMPTY_BYTES, type RecordSpans, viewOf } from "../../base/bytes.ts";
 import { type Decoded, INTEGER, struct } from "../../base/codec.ts";
-import { STREAM_STATE_PREFIX } from "../../base/partitions.ts";
 import { sha256 } from "../../platform/sha256.ts";
 import { DamagedRunError, KeyRange } from "../../storage/sorted-runs/run-format.ts";
 import { RunWriter } from "../../storage/sorted-runs/run-writer.ts";
 import type { SortedBuffer } from "../../storage/sorted-runs/sorted-buffer.ts";
 import type { SortedRun } from "../../storage/sorted-runs/sorted-run.ts";
 import { type FoundCopy, findAnyCopy } from "../delays/copies.ts";
+import { deadlineUsOf, NEVER } from "../records/deadlines.ts";
 import { CAUSE_DELETE_KEYS, causeOf } from "../records/deletion-cause.ts";
 import { markOf } from "../records/erasing-mark.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
-import { valueOfRecord } from "../records/record.ts";
-import { isTimedState } from "../records/stream-expiry.ts";
-import { nameOfStateKey } from "../records/stream-keys.ts";
+import type { WalkedDeadlines } from "../state/deadlines.ts";
+import { addDeadline, DeadlinePruner, RECORDS } from "./deadline-format.ts";
 
 const COPIES = 0;
-const RECORDS = 1;
 
 /** The two listings of one kind of tombstones. */
 export interface TombstoneListing {
@@ -74,9 +73,11 @@ const LABEL = struct({
 
 export type KeyLabel = Decoded<typeof LABEL>;
 
-export function writerOf(label: KeyLabel): RunWriter {
+/** @param walked undefined if the topic has no deadlines */
+export function writerOf(label: KeyLabel, walked?: WalkedDeadlines): RunWriter {
   const writer = new ByteWriter();
   LABEL.write(writer, label);
+  if (walked !== undefined) return new DeadlinePruner(label, writer.finish(), walked);
   return new RunWriter(label.first, writer.finish());
 }
 
@@ -93,48 +94,58 @@ const copy: FoundCopy = { originalOffset: 0, start: 0 };
 const offsetBytes = new Uint8Array(8);
 const offsetView = viewOf(offsetBytes);
 
-export type AddRecord = typeof addRecord;
+/** Lists the record in [start, end), which has that append time. @returns the deadline under which it is listed, or `NEVER` */
+export type AddRecord = (
+  buffer: SortedBuffer,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  offset: number,
+  timeUs: number,
+) => number;
 
-/** Hot. Lists the record in [start, end). */
+/** Hot. See {@link AddRecord}. @param hasTtl see `deadlineUsOf` */
 export function addRecord(
   buffer: SortedBuffer,
   bytes: Uint8Array,
   start: number,
   end: number,
   offset: number,
-): void {
+  timeUs: number,
+  hasTtl: boolean,
+): number {
   if (findKey(bytes, start, end, found)) {
     const isLong = found.end - found.start > INDEXED_KEY_BYTES_MAX;
     const key = isLong ? shortened(bytes.subarray(found.start, found.end)) : bytes;
     const keyStart = isLong ? 0 : found.start;
     const keyEnd = isLong ? key.length : found.end;
     buffer.add(RECORDS, key, keyStart, keyEnd, offset, found.isDeletion);
-    if (bytes[found.start] === STATE_KEY_BYTE && isListedAsTimer(bytes, start, end))
-      buffer.add(STREAM_TIMERS, key, keyStart, keyEnd, offset, found.isDeletion);
-    if (!found.isDeletion) return;
+    if (!found.isDeletion) {
+      const deadlineUs = deadlineUsOf(bytes, start, end, found, timeUs, hasTtl);
+      if (deadlineUs < NEVER) addDeadline(buffer, key, keyStart, keyEnd, offset, deadlineUs);
+      return deadlineUs;
+    }
     buffer.add(EVERY_TOMBSTONE.ofKey, key, keyStart, keyEnd, offset);
     buffer.add(TOMBSTONES, key, 0, 0, offset);
-    if (markOf(bytes, start, end) !== true) return;
+    if (markOf(bytes, start, end) !== true) return NEVER;
     buffer.add(MARKED_TOMBSTONE.ofKey, key, keyStart, keyEnd, offset);
     buffer.add(MARKED_TOMBSTONES, key, 0, 0, offset);
-    if (causeOf(bytes, start, end) !== CAUSE_DELETE_KEYS) return;
+    if (causeOf(bytes, start, end) !== CAUSE_DELETE_KEYS) return NEVER;
     buffer.add(REQUESTED_TOMBSTONE.ofKey, key, keyStart, keyEnd, offset);
     buffer.add(REQUESTED_TOMBSTONES, key, 0, 0, offset);
   } else if (findAnyCopy(bytes, start, end, copy)) {
     offsetView.setFloat64(0, copy.originalOffset);
     buffer.add(COPIES, offsetBytes, 0, offsetBytes.length, offset);
   }
+  return NEVER;
 }
 
-const STATE_KEY_BYTE = STREAM_STATE_PREFIX.charCodeAt(0);
+export const OLD_STREAM_TIMERS = rangeOf(STREAM_TIMERS, EMPTY_BYTES, true);
 
-/** For the record whose key was just found. */
-function isListedAsTimer(bytes: Uint8Array, start: number, end: number): boolean {
-  if (nameOfStateKey(bytes.subarray(found.start, found.end)) === undefined) return false;
-  return found.isDeletion || isTimedState(valueOfRecord(bytes, start, end));
+/** As `recordsOfListed`, for an entry of {@link OLD_STREAM_TIMERS}. */
+export function recordsOfOldTimer({ bytes, start, end }: KeyRange): Uint8Array {
+  return rangeOf(RECORDS, bytes.subarray(start + 1, end)).bytes;
 }
-
-export const TIMED_STATES = rangeOf(STREAM_TIMERS, EMPTY_BYTES, true);
 
 export function recordsOfKey(key: Uint8Array): KeyRange {
   return rangeOf(RECORDS, shortened(key));

@@ -21,9 +21,17 @@ import { erasesKeys } from "../state/erasure-point.ts";
 import { KeyBuffer } from "./key-buffer.ts";
 import { type Extent, factsOf, type KeyFiles, type StoredKeyFile } from "./key-files.ts";
 import { type AddRecord, labelOf, writerOf } from "./key-format.ts";
-import type { KeyMatches, KeyQuery, OffsetRange, UNKNOWN, WaitForIndex } from "./key-query.ts";
+import type {
+  KeyMatches,
+  KeyQuery,
+  LastQuery,
+  OffsetRange,
+  UNKNOWN,
+  WaitForIndex,
+} from "./key-query.ts";
 import { KeySearch, type Part, type Parts } from "./key-search.ts";
 import { fitsLog, type IndexedState, lastTimeIn, type Source } from "./last-record.ts";
+import type { KeyMemory } from "./memory.ts";
 import { NewestKeys } from "./newest-keys.ts";
 import { Removals } from "./removals.ts";
 import { UnindexedOffsets } from "./unindexed-offsets.ts";
@@ -141,9 +149,10 @@ export class KeyIndex implements Parts {
     return true;
   }
 
-  /** Whether every replica keeps the index. An erasure needs it for its tombstones. */
+  /** Whether every replica keeps the index. An erasure needs it for its tombstones, and the expiry of keys for their deadlines. */
   get isKept(): boolean {
     const state = this.#state;
+    if (state.deadlines !== undefined) return true;
     return state.isReadByKey || erasesKeys(state) || this.#options.hasErasedRecords();
   }
 
@@ -205,9 +214,9 @@ export class KeyIndex implements Parts {
   }
 
   /** Hot: called for the records of every applied entry, when they are in the log. */
-  appended(records: RecordSpans, firstOffset: number): void {
+  appended(records: RecordSpans, firstOffset: number, timeUs: number): void {
     this.appendedFrom = firstOffset;
-    this.#newest.add(records, firstOffset);
+    this.#newest.add(records, firstOffset, timeUs);
     this.waiters.appended(records);
   }
 
@@ -339,7 +348,7 @@ export class KeyIndex implements Parts {
    */
   async findLast(
     keys: readonly KeyRange[],
-    offsets: OffsetRange,
+    offsets: LastQuery,
     wait: WaitForIndex,
     common?: KeyRange,
   ): Promise<number[] | typeof UNKNOWN> {
@@ -366,6 +375,15 @@ export class KeyIndex implements Parts {
   /** See `StoredKeyFile.coverageOf`, of the file that covers `offset`. */
   coverageAt(offset: number, range: KeyRange): Coverage | undefined {
     return this.#files.at(offset)?.coverageOf(range);
+  }
+
+  get memory(): KeyMemory {
+    return this.#files.memory;
+  }
+
+  /** It must have resolved before {@link partAt} is called. */
+  load(): Promise<void> {
+    return this.#files.load();
   }
 
   partAt(offset: number): Part | undefined {
@@ -615,7 +633,7 @@ export class KeyIndex implements Parts {
       !this.#isOff && lastTimeUs !== undefined && !this.unindexed.hasAnyBetween(first, end);
     const { keeps, basis } = removals.filterOf([range]);
     const label = { topicId: files.topicId, first, end, lastTimeUs: lastTimeUs ?? 0, ...basis };
-    const writer = writerOf(label);
+    const writer = writerOf(label, removals.deadlines);
     keys.writeTo(writer, keeps);
     const parts = writer.finish();
     const facts = { ...label, listedCount: writer.valueCount, lowestOffset: writer.lowest };

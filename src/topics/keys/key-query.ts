@@ -3,6 +3,11 @@ export interface OffsetRange {
   readonly before: number;
 }
 
+export interface LastQuery extends OffsetRange {
+  /** The records of open transactions count like committed ones. */
+  readonly countsOpen?: boolean;
+}
+
 /** Which offsets are wanted: the first `max` of the range, in this direction. */
 export interface KeyQuery extends OffsetRange {
   readonly max: number;

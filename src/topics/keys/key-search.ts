@@ -14,6 +14,7 @@ import type { StoredKeyFile } from "./key-files.ts";
 import {
   type KeyMatches,
   type KeyQuery,
+  type LastQuery,
   type OffsetRange,
   UNKNOWN,
   type WaitForIndex,
@@ -222,12 +223,14 @@ export class KeySearch {
   /** See `KeyIndex.findLast`. */
   async findLast(
     keys: readonly KeyRange[],
-    { from, before }: OffsetRange,
+    { from, before, countsOpen }: LastQuery,
     wait: WaitForIndex,
     common = keys.length === 1 ? keys[0] : undefined,
   ): Promise<number[] | typeof UNKNOWN> {
     const [parts, state] = [this.#parts, this.#state];
     const found = keys.map(() => NONE);
+    const counts = (offset: number) =>
+      countsOpen ? !state.transactions.aborted.has(offset) : this.#isCommitted(offset);
     let missing = keys.map((_, at) => at);
     for (let end = before; missing.length > 0 && end > Math.max(from, state.startOffset);) {
       const part = parts.partAt(end - 1);
@@ -242,7 +245,7 @@ export class KeySearch {
           const wanted = missing.map((at) => keys[at]!);
           lasts = await sorted.findLast(wanted, low, high);
           for (let at = 0; at < lasts.length; at += 1) {
-            while (lasts[at] !== NONE && !this.#isCommitted(lasts[at]!)) {
+            while (lasts[at] !== NONE && !counts(lasts[at]!)) {
               const rest = state.transactions.aborted.skipBack(lasts[at]!);
               lasts[at] = (await sorted.findLast([wanted[at]!], low, rest))[0]!;
             }

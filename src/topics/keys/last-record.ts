@@ -20,6 +20,7 @@ export type IndexedState = Pick<
   | "settings"
   | "isReadByKey"
   | "deletionsEnd"
+  | "deadlines"
 >;
 
 export interface Source {

@@ -67,13 +67,13 @@ export class NewestKeys implements Evictable {
   }
 
   /** Hot: called for the records of every applied entry. */
-  add(records: RecordSpans, firstOffset: number): void {
+  add(records: RecordSpans, firstOffset: number, timeUs: number): void {
     const { starts, ends, count } = records;
     if (count === 0) return;
     if (this.open !== undefined && this.open.nextOffset !== firstOffset) this.clear();
     let record = 0;
     for (let { open } = this; open !== undefined; { open } = this) {
-      record = open.add(records, record);
+      record = open.add(records, record, timeUs);
       if (!open.isComplete) {
         this.#memory.resized(this, open.bytes);
         return;

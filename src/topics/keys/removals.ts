@@ -34,6 +34,10 @@ export class Removals {
     return this.#state.stableOffset;
   }
 
+  get deadlines(): IndexedState["deadlines"] {
+    return this.#state.deadlines;
+  }
+
   /** That of the records which are read or appended from now on. */
   get basis(): Basis {
     const { cleanOffset = 0, marksBefore = 0 } = this.#log.compacted ?? {};

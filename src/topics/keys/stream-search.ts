@@ -6,13 +6,7 @@ import { NONE } from "../../storage/sorted-runs/selection.ts";
 import type { PartitionReader } from "../reading/reader.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
 import { valueOfRecord } from "../records/record.ts";
-import { decodeTimedState, expiryUsOf } from "../records/stream-expiry.ts";
-import {
-  nameOfStateKey,
-  producersPrefixOf,
-  stateKeyOf,
-  streamOfEviction,
-} from "../records/stream-keys.ts";
+import { producersPrefixOf, stateKeyOf, streamOfEviction } from "../records/stream-keys.ts";
 import type { PartitionState } from "../state/partition-state.ts";
 import { recordsOfKey, recordsOfPrefix, tombstonesOfKey } from "./key-format.ts";
 import type { KeyIndex } from "./key-index.ts";
@@ -44,42 +38,6 @@ export async function* findLatest(
     await indexing;
     at = resumeOffset;
   }
-}
-
-export interface TimedStream {
-  readonly name: Uint8Array;
-  /** The offset of its state. */
-  readonly offset: number;
-  /** The ID of the topic to which the state was written. */
-  readonly topicId: unknown;
-  readonly dueUs: number;
-}
-
-/** The streams whose current states have these offsets as of `before`, and ask to be deleted when they expire. */
-export async function readTimedStreams(
-  replica: SearchedReplica,
-  offsets: readonly number[],
-  before: number,
-): Promise<TimedStream[]> {
-  const streams: TimedStream[] = [];
-  for (const offset of offsets) {
-    const record = await readAt(replica, offset);
-    const name = record && nameOfStateKey(record.key);
-    const state = record && decodeTimedState(record.value);
-    if (record === undefined || name === undefined || state === undefined) continue;
-    const later = [recordsOfKey(record.key), tombstonesOfKey(name), recordsOfKey(name)];
-    const [newer, tombstone, last = NONE] = await lastOf(replica, later, {
-      from: offset + 1,
-      before,
-    });
-    if (newer !== NONE || tombstone !== NONE) continue;
-    const used = last === NONE ? record : await readAt(replica, last);
-    // A record that cannot be read may be a recent use of the stream.
-    if (used === undefined || replica.keys.unindexed.hasAnyBetween(offset, before)) continue;
-    const dueUs = expiryUsOf(state, Math.max(record.timeUs, used.timeUs));
-    streams.push({ name, offset, topicId: state.topic, dueUs });
-  }
-  return streams;
 }
 
 /** A tombstone of the key `name`. */
@@ -146,6 +104,5 @@ async function readAt({ reader }: SearchedReplica, offset: number) {
     // A copy, so that the keys of a page keep no records in memory.
     key: new Uint8Array(bytes.subarray(key.start, key.end)),
     value: valueOfRecord(bytes),
-    timeUs: elementAt(run.appendTimesUs, 0),
   };
 }

@@ -19,6 +19,7 @@ import {
   RECORD_HEADERS_TAG,
   RECORD_KEY_NUMBER,
   RECORD_KEY_TAG,
+  RECORD_TTL_NUMBER,
   RECORD_VALUE_NUMBER,
   RECORD_VALUE_TAG,
 } from "../../gen/fields.ts";
@@ -33,6 +34,7 @@ import {
 } from "../../storage/record-fields.ts";
 import { type DeletionCause, RECORD_DELETION_CAUSE_TAG } from "./deletion-cause.ts";
 import { isClosedHeader } from "./stream-records.ts";
+import { findTtlFault } from "./ttl.ts";
 
 /**
  * `proglog.v1.Record` as bytes. Binary calls pass records from the client to the
@@ -81,8 +83,8 @@ export function findRecordFault(bytes: Uint8Array, start: number, end: number): 
   return findFault(bytes, start, end, "record");
 }
 
-/** How often {@link findRecordFault} has met the field `deletion`. If it stays the same, the checked records have no tombstone. */
-export const checked = { deletionCount: 0 };
+/** How often {@link findRecordFault} has met the fields `deletion` and `ttl`. If a count stays the same, the checked records lack that field. */
+export const checked = { deletionCount: 0, ttlCount: 0 };
 
 /**
  * The error for a batch with an invalid record. `recordNumber` counts from 0, and `fault` is from
@@ -284,6 +286,9 @@ export function recordOfValue(value: Uint8Array): Uint8Array {
   return bytes;
 }
 
+/** The value of the header `proglog-writer` in the server's own records, in a topic that adds it. */
+export const SERVER_WRITER = "proglog";
+
 /** A record that the server itself appends. */
 export interface RecordFields {
   readonly key?: Uint8Array;
@@ -337,6 +342,7 @@ function findFault(
   end: number,
   kind: "record" | "header",
 ): string | undefined {
+  let hasTtl = false;
   for (let at = start; at < end;) {
     const content = readTag(bytes, at, end);
     if (content < 0 || content - at > TAG_BYTES_MAX) return "it has a malformed field tag";
@@ -358,6 +364,9 @@ function findFault(
       fault = findFault(bytes, field.start, at, "header");
     } else if (kind === "record" && number === RECORD_DELETION_NUMBER) {
       checked.deletionCount += 1;
+    } else if (kind === "record" && number === RECORD_TTL_NUMBER) {
+      checked.ttlCount += 1;
+      hasTtl = true;
     } else if (kind === "record" && number === RECORD_DELETION_CAUSE_NUMBER) {
       fault = HAS_SERVER_HEADER;
     } else if (kind === "header" && number === HEADER_NAME_NUMBER) {
@@ -365,7 +374,7 @@ function findFault(
     }
     if (fault !== undefined) return fault;
   }
-  return undefined;
+  return hasTtl ? findTtlFault(bytes, start, end) : undefined;
 }
 
 /** Returns the wire type of a field, or undefined if this server does not know the field. */
@@ -379,6 +388,7 @@ function wireTypeOf(kind: "record" | "header", number: number): number | undefin
     case RECORD_KEY_NUMBER:
     case RECORD_VALUE_NUMBER:
     case RECORD_HEADERS_NUMBER:
+    case RECORD_TTL_NUMBER:
       return LENGTH_DELIMITED;
     case RECORD_CLIENT_TIME_UNIX_US_NUMBER:
     case RECORD_DELETION_NUMBER:

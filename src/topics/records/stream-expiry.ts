@@ -19,12 +19,18 @@ export function expiryUsOf({ expires, ttl }: Lifetime, writeTimeUs: number): num
   return Math.min(Number.isNaN(fixedUs) ? Number.POSITIVE_INFINITY : fixedUs, writeTimeUs + idleUs);
 }
 
-/** The key index finds the states of expiring streams by their first field, without parsing them. */
+/** The states of expiring streams begin with this field, so the key index parses no others. */
 const TIMED = encodeText('{"timed":true,');
 
 /** Whether a state asks the leader to delete its stream when that expires. None from before feature level 25 does. */
-export function isTimedState(value: Uint8Array): boolean {
+function isTimedState(value: Uint8Array): boolean {
   return bytesEqual(value.subarray(0, TIMED.length), TIMED);
+}
+
+/** The value of a timer record: see `timerKeyOf`. */
+export function timerValueOf(deadlineUs: number): Uint8Array {
+  const expires = new Date(deadlineUs / 1_000).toISOString();
+  return encodeText(JSON.stringify({ timed: true, expires }));
 }
 
 export interface TimedState extends Lifetime {

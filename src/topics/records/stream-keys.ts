@@ -16,6 +16,10 @@ export const PRODUCERS_PREFIX = concat([STATES, STATES]);
 
 const DELETIONS = concat([PRODUCERS_PREFIX, encodeText("deleted/")]);
 
+const TIMERS = concat([PRODUCERS_PREFIX, encodeText("timer/")]);
+
+const decoder = new TextDecoder();
+
 function after(prefix: Uint8Array, key: Uint8Array): Uint8Array | undefined {
   const hasPrefix =
     key.length > prefix.length && bytesEqual(key.subarray(0, prefix.length), prefix);
@@ -52,7 +56,16 @@ export function nameOfDeletionsKey(key: Uint8Array | undefined): Uint8Array | un
   return key !== undefined && key[0] === DELETIONS[0] ? after(DELETIONS, key) : undefined;
 }
 
-const decoder = new TextDecoder();
+/** The key of the record that lists the new deadline of a stream, after appends have renewed it without a new state. */
+export function timerKeyOf(stateOffset: number): Uint8Array {
+  return concat([TIMERS, encodeText(`${stateOffset}`)]);
+}
+
+/** The reverse of {@link timerKeyOf}; undefined for any other key. */
+export function stateOffsetOfTimerKey(key: Uint8Array): number | undefined {
+  const digits = decoder.decode(after(TIMERS, key));
+  return /^\d{1,15}$/.test(digits) ? Number(digits) : undefined;
+}
 
 /** The value of a bookkeeping record; undefined if it is not JSON. */
 export function parseJson(value: Uint8Array): unknown {

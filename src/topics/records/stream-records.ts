@@ -34,9 +34,14 @@ export function isClosedHeader(bytes: Uint8Array, start: number, end: number): b
   return end - start === CLOSED_NAME.length && beginsWith(bytes, start, end, CLOSED_NAME);
 }
 
+/** Whether the key in [start, end) is that of a state, or of other bookkeeping. */
+export function isStreamKey(bytes: Uint8Array, start: number, end: number): boolean {
+  return beginsWith(bytes, start, end, STATE_PREFIX_BYTES);
+}
+
 /** Whether a key or prefix selects only the states of streams. */
 export function namesStates(key: Uint8Array): boolean {
-  return beginsWith(key, 0, key.length, STATE_PREFIX_BYTES);
+  return isStreamKey(key, 0, key.length);
 }
 
 /**

@@ -17,6 +17,8 @@ export class PartitionUsage {
   appendedBytes = 0;
   /** Records that were not appended because they repeat an ID. */
   duplicateRecords = 0;
+  /** Keys and HTTP streams whose tombstones this server has appended because they expired. */
+  expiredKeys = 0;
   /** Given to readers, each time they were. */
   readRecords = 0;
   readBytes = 0;
@@ -44,6 +46,11 @@ export class PartitionUsage {
   deduplicated(records: number): void {
     this.duplicateRecords += records;
     this.#total?.deduplicated(records);
+  }
+
+  expired(keys: number): void {
+    this.expiredKeys += keys;
+    this.#total?.expired(keys);
   }
 
   read(records: number, bytes: number): void {

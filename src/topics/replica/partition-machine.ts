@@ -68,6 +68,7 @@ import {
   type PartitionCommand,
   type ProposedCommand,
 } from "../state/commands.ts";
+import { hasTtlAt } from "../state/deadlines.ts";
 import { EntryDecoder } from "../state/entry-decoder.ts";
 import { repeatedFrom } from "../state/erasure-point.ts";
 import { Fingerprints } from "../state/fingerprints.ts";
@@ -144,6 +145,8 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   onRecordsRemoved: (() => void) | undefined;
   /** Called after an entry has added delayed records, or ended a restore. It must not propose anything. */
   onDelayed: (() => void) | undefined;
+  /** Called with new records, when the indexes have them. It must not propose anything. */
+  onAppended: ((records: NewRecords) => void) | undefined;
   /** Called after each entry. It must not propose anything. */
   onApplied: (() => void) | undefined;
   readonly reader: PartitionReader;
@@ -212,7 +215,8 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       files: keyFiles,
       reader: this.unfiltered,
       state,
-      addRecord,
+      addRecord: (buffer, bytes, start, end, offset, timeUs) =>
+        addRecord(buffer, bytes, start, end, offset, timeUs, hasTtlAt(state.deadlines, offset)),
       onFirstRead: options.onFirstKeyRead,
       hasErasedRecords: () => this.erased.isActive,
     });
@@ -344,7 +348,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     const accepted = new AcceptedRecords(records, this.#options.buffers);
     const conflicts = this.conflicts;
     const waitingCount = this.state.delays.waiting.count;
-    const { keyErasure, deletionsEnd } = this.state;
+    const { keyErasure, deadlines, deletionsEnd } = this.state;
     const wasPlain = this.state.transactions.lastUseUs === 0;
     for (const command of commands) {
       if (command.kind === "append" && command.unchanged !== undefined)
@@ -374,6 +378,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       this.keys.followState();
     }
     if (deletionsEnd === 0 && this.state.deletionsEnd > 0) this.keys.followState();
+    if (deadlines === undefined && this.state.deadlines !== undefined) this.keys.followState();
     this.fingerprints.afterEntry(index, outcomes);
     this.#wakeReaders();
     this.onApplied?.();
@@ -416,9 +421,10 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     assert(endOffset === this.state.nextOffset, "An entry's records do not end at the next offset");
     for (const part of parts) this.#write(part, raftIndex, part === last, held);
     for (const part of parts) {
-      this.keys.appended(part, part.firstOffset);
-      this.idIndex?.index.appended(part, part.firstOffset);
+      this.keys.appended(part, part.firstOffset, part.appendTimeUs);
+      this.idIndex?.index.appended(part, part.firstOffset, part.appendTimeUs);
       this.conflicts.add(part);
+      this.onAppended?.(part);
     }
     this.conflicts.dropOld();
   }

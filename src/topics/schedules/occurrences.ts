@@ -13,6 +13,13 @@ export function keyOfSchedule(name: string): Uint8Array {
   return encodeText(KEY_PREFIX + name);
 }
 
+/** Hot. Whether the key in [start, end) is that of a schedule. */
+export function isScheduleKey(bytes: Uint8Array, start: number, end: number): boolean {
+  for (let at = 0; at < KEY_PREFIX.length; at += 1)
+    if (bytes[start + at] !== KEY_PREFIX.charCodeAt(at)) return false;
+  return end - start > KEY_PREFIX.length;
+}
+
 /** Empty if the record has another key. */
 export function scheduleNameOf(record: Uint8Array): string {
   const place = { start: 0, end: 0, isDeletion: false };

@@ -37,6 +37,7 @@ import { ENLISTMENT, type Enlistment } from "../transactions/commands.ts";
 /**
  * Batches of records in a topic's entries (see `commands.ts`), each as
  *
+ *     [247 u8][1 u8]? its records may have a ttl, and the leader has applied the topic's `key-ttl`
  *     [248 u8][look-up of deletions: see DELETION_LOOKUP]?
  *     [250 u8][its erasing tombstones: see DELETED_KEYS]?
  *     [249 u8][count varint][index varint] per tombstone of a stored batch that erases nothing?
@@ -85,6 +86,8 @@ const HAS_DELETION_LOOKUP = 32_768;
 const DELETION_LOOKUP_PREFIX = 248;
 const HAS_KEPT_TOMBSTONES = 16_384;
 const KEPT_TOMBSTONES_PREFIX = 249;
+const HAS_TTL = 65_536;
+const TTL_PREFIX = 247;
 /** The conditions that are allowed in entries of kinds 1 and 5. */
 export const CONDITIONS_OF_APPEND = HAS_EXPECTED_OFFSET | HAS_PRODUCER | HAS_FENCING_TOKEN;
 /** The conditions that are allowed in entries of kind 7. */
@@ -106,12 +109,14 @@ export const CONDITIONS_OF_LOOKUPS =
   HAS_DELETIONS_KEY |
   HAS_KEPT_TOMBSTONES;
 /** The conditions that are allowed in entries of kind 50. */
-export const CONDITIONS_ALL = CONDITIONS_OF_LOOKUPS | HAS_DELETED_KEYS | HAS_DELETION_LOOKUP;
+export const CONDITIONS_ALL =
+  CONDITIONS_OF_LOOKUPS | HAS_DELETED_KEYS | HAS_DELETION_LOOKUP | HAS_TTL;
 
 /** See `MarkedRecords`. With these facts, applying a batch need not parse its records. */
 const TOMBSTONE_FACTS = struct({ isErasing: FLAG, isUnmarked: FLAG });
 
 const NO_CONDITIONS = Uint8Array.of(0);
+const ONLY_TTL = Uint8Array.of(TTL_PREFIX, 1, 0);
 
 const UTF8_DECODER = new TextDecoder("utf-8", { ignoreBOM: true });
 
@@ -139,6 +144,8 @@ interface AppendConditions {
   /** The positions of its tombstones, rising, if each replica is to mark them as erasing nothing. */
   readonly keptTombstones?: Decoded<typeof POSITIONS> | undefined;
   readonly transaction?: Enlistment | undefined;
+  /** Its records may have a `ttl`. Every batch of a topic with `key-ttl` says so. */
+  readonly hasTtl?: boolean | undefined;
 }
 
 /** No record from `since` on may have a key with one of these hashes. */
@@ -254,10 +261,11 @@ function encodeConditions(batch: AppendConditions): Uint8Array {
     (annotations === undefined ? 0 : HAS_ANNOTATIONS) |
     (kafkaProducer === undefined ? 0 : HAS_KAFKA_PRODUCER) |
     (stored === undefined ? 0 : HAS_STORED_BATCH);
-  const { streamRecords, keptTombstones, deletedKeys, deletionLookup } = batch;
+  const { streamRecords, keptTombstones, deletedKeys, deletionLookup, hasTtl } = batch;
   if (conditions === 0 && (transaction ?? tombstones ?? streamRecords ?? deletedKeys) === undefined)
-    return NO_CONDITIONS;
+    return hasTtl ? ONLY_TTL : NO_CONDITIONS;
   const writer = new ByteWriter();
+  if (hasTtl) FLAG.write(writer.u8(TTL_PREFIX), true);
   if (deletionLookup !== undefined)
     DELETION_LOOKUP.write(writer.u8(DELETION_LOOKUP_PREFIX), deletionLookup);
   if (deletedKeys !== undefined) DELETED_KEYS.write(writer.u8(DELETED_KEYS_PREFIX), deletedKeys);
@@ -338,6 +346,7 @@ export class BatchReader {
   }
 
   read(clockUs: number): AppendCommand {
+    const hasTtl = this.#prefixed(HAS_TTL, TTL_PREFIX, FLAG);
     const deletionLookup = this.#prefixed(
       HAS_DELETION_LOOKUP,
       DELETION_LOOKUP_PREFIX,
@@ -388,6 +397,7 @@ export class BatchReader {
       stored,
       transaction,
       recordCount,
+      ...(hasTtl && { hasTtl }),
       ...(deletedKeys && { deletedKeys }),
       ...(deletionLookup && { deletionLookup }),
       ...(annotations?.ids.length && { idRecords: this.#lastRecords(recordCount) }),

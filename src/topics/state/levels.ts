@@ -23,6 +23,8 @@ export function refusalOfCommand(
 ): ProglogError | undefined {
   if (command.kind === "append" && concernsDeletions(command))
     return levelRefusal(hasLevel, LEVELS.endedIds, "end the record IDs of a deleted key");
+  if (command.kind === "walked-deadlines" || (command.kind === "append" && command.hasTtl))
+    return levelRefusal(hasLevel, LEVELS.keyExpiry, "give a key a time to live");
   if (command.kind === "cancel-delayed")
     return levelRefusal(hasLevel, LEVELS.hiddenJobs, "hide a canceled job from readers");
   if (ERASURE_COMMANDS.has(command.kind))
@@ -66,6 +68,8 @@ function refusalOfGroupCommand(
 export function needLevelOfState(hasLevel: HasLevel, archived: PartitionState): void {
   if (!archived.endedIds.isUnused)
     needLevel(hasLevel, LEVELS.endedIds, "restore a topic in which deletions have ended IDs");
+  if (archived.deadlines !== undefined || archived.settings.keyTtlMs !== undefined)
+    needLevel(hasLevel, LEVELS.keyExpiry, "restore a topic whose keys expire");
   if (!archived.canceled.isUnused)
     needLevel(hasLevel, LEVELS.hiddenJobs, "restore a topic with these canceled jobs");
   if (hasExceptions(archived.keyErasure))

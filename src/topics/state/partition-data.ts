@@ -36,6 +36,7 @@ import { StagedEffects } from "../transactions/staged.ts";
 import { TransactionTable } from "../transactions/table.ts";
 import { TransactionalIdTable } from "../transactions/transactional-ids.ts";
 import { CanceledOriginals } from "./canceled-originals.ts";
+import { DEADLINES, type Deadlines } from "./deadlines.ts";
 import { KEY_ERASURE, type KeyErasure, NO_KEY_ERASURE } from "./erasure-point.ts";
 import { RECORD_SIZES, type RecordSizes } from "./record-sizes.ts";
 import { RESTORE_POINT, type RestorePoint } from "./restore-point.ts";
@@ -134,6 +135,8 @@ interface SectionData {
   /** The offsets of the states and closing marks of HTTP streams that were appended since feature level 25. */
   streamRecords: OffsetRanges;
   kept: KeptJobs;
+  /** Undefined until a key has had a deadline. */
+  deadlines: Deadlines | undefined;
   /** Invariant: `removed.before <= erased.before <= keyErasure.endOffset`. */
   tombstoneRemoval: TombstoneRemoval;
 }
@@ -180,6 +183,7 @@ export function newPartitionData(extent: PartitionExtent): PartitionData {
     deletionsEnd: 0,
     streamRecords: new OffsetRanges(STREAM_RANGES_MAX),
     kept: new KeptJobs(),
+    deadlines: undefined,
     tombstoneRemoval: NO_TOMBSTONE_REMOVAL,
   };
 }
@@ -368,6 +372,11 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
     tag: 38,
     codec: TOMBSTONE_REMOVAL,
     isUsed: ({ erased }) => erased.mark > 0,
+  },
+  deadlines: {
+    tag: 39,
+    codec: DEADLINES,
+    isUsed: () => true,
   },
   // A restore takes the runs from the records.
   kept: {

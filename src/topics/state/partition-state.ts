@@ -34,6 +34,7 @@ import type { TransactionalIdTable } from "../transactions/transactional-ids.ts"
 import type { AppendCommand, UnchangedHashes } from "./batches.ts";
 import type { CanceledOriginals } from "./canceled-originals.ts";
 import type { CommandOf, PartitionCommand } from "./commands.ts";
+import { type Deadlines, withTtlFrom } from "./deadlines.ts";
 import { type KeyErasure, keyErasureAfter, withoutPromise, withPromise } from "./erasure-point.ts";
 import {
   type ArchivedPoint,
@@ -114,6 +115,8 @@ interface KnownExtent extends PartitionExtent {
   readonly tombstoneRemoval?: TombstoneRemoval;
   readonly deletionsEnd?: number;
   readonly delays?: DelayTable;
+  /** See `Deadlines.firstOffset`. */
+  readonly firstTtlOffset?: number | undefined;
 }
 
 /** The last records of the topic by the hashes of their keys: of each one that {@link PartitionState} asks for. */
@@ -150,6 +153,8 @@ export class PartitionState {
     data.keyErasure = known.keyErasure ?? data.keyErasure;
     data.tombstoneRemoval = known.tombstoneRemoval ?? data.tombstoneRemoval;
     data.deletionsEnd = known.deletionsEnd ?? 0;
+    if (known.firstTtlOffset !== undefined)
+      data.deadlines = withTtlFrom(undefined, known.firstTtlOffset);
     // A compacted segment may extend beyond the point, which never passes a waiting record.
     const end = Math.min(known.compactedTo ?? 0, data.delays.waiting.oldestOffset);
     if (end === 0) return;
@@ -298,6 +303,10 @@ export class PartitionState {
   /** See `ErasingState.deletionsEnd`. */
   get deletionsEnd(): number {
     return this.#data.deletionsEnd;
+  }
+
+  get deadlines(): Deadlines | undefined {
+    return this.#data.deadlines;
   }
 
   get producerCount(): number {
@@ -495,6 +504,11 @@ export class PartitionState {
       case "end-promise":
         data.keyErasure = withoutPromise(data.keyErasure, command);
         return { kind: "compacted" };
+      case "walked-deadlines": {
+        const { beforeUs, endOffset } = command;
+        data.deadlines = { firstOffset: data.deadlines?.firstOffset, beforeUs, endOffset };
+        return { kind: "compacted" };
+      }
       case "clock":
         this.#resetTime(command.clockUs);
         return { kind: "clock" };
@@ -732,6 +746,7 @@ export class PartitionState {
       return refuse("NOT_LEADER", {});
     if (command.tombstones?.isUnmarked && this.#data.settings.eraseDeletedKeys === ERASE_AUTO)
       return refuse("NOT_LEADER", {});
+    if (this.#data.settings.keyTtlMs && !command.hasTtl) return refuse("NOT_LEADER", {});
     if (expectedNextOffset !== undefined && !this.#endsAt(expectedNextOffset)) {
       return refuse("OFFSET_MISMATCH", { expectedNextOffset, nextOffset: this.#data.nextOffset });
     }
@@ -775,6 +790,7 @@ export class PartitionState {
     data.nextOffset += recordCount;
     data.lastAppendTimeUs = appendTimeUs;
     if (command.tombstones?.isErasing) data.deletionsEnd = data.nextOffset;
+    if (command.hasTtl) data.deadlines = withTtlFrom(data.deadlines, firstOffset);
     this.#useToken(command);
     if (command.transaction !== undefined)
       data.transactions.appended(

@@ -74,6 +74,7 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
   "end-promise": { kind: "end-promise", endOffset: 2, unmarkedEnd: 1 },
   "note-erased": { kind: "note-erased", before: 2, markedFrom: 1, postponed: [1] },
   "remove-tombstones": { kind: "remove-tombstones", mark: 2 },
+  "walked-deadlines": { kind: "walked-deadlines", beforeUs: 3_000_000, endOffset: 2 },
   "reset-id-times": { kind: "reset-id-times" },
   group: {
     kind: "group",

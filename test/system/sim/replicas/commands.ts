@@ -61,6 +61,11 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
   ],
   clock: [1, ({ leader }) => leader.handle.resetTime()],
   "reset-id-times": [1, ({ leader }) => leader.handle.resetIdTimes()],
+  "walked-deadlines": [
+    0.3,
+    ({ leader }) =>
+      leader.raft.propose({ kind: "walked-deadlines", beforeUs: 0, endOffset: 0 }, { bytes: 64 }),
+  ],
   compact: [8, compact],
   sizes: [1, async ({ leader }) => leader.handle.recordSizes(await leader.machine.sizes.measure())],
   "index-keys": [0.3, ({ leader }) => leader.handle.indexKeys()],

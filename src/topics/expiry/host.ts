@@ -1,0 +1,46 @@
+import { BYTES, type Decoded, FLAG, listOf, struct } from "../../base/codec.ts";
+import type { Clock } from "../../base/environment.ts";
+import type { HasLevel } from "../../base/features.ts";
+import type { Semaphore } from "../../base/semaphore.ts";
+import type { Replica } from "../../raft/replica.ts";
+import type { UnchangedKeys } from "../records/appends.ts";
+import type { RecordFields } from "../records/record.ts";
+import type { PartitionMachine } from "../replica/partition-machine.ts";
+import type { ProposedCommand } from "../state/commands.ts";
+import type { CommandOutcome } from "../state/partition-state.ts";
+
+/** The keys that are checked and expired together. */
+export const PAGE_KEYS = 1_000;
+
+/** The keys that a call reads or depends on. */
+export const TOUCHED_KEYS = struct({ keys: listOf(BYTES), isPrefix: FLAG });
+export type TouchedKeys = Decoded<typeof TOUCHED_KEYS>;
+
+/** What the expiry of a partition's keys needs of its server. */
+export interface ExpiryHost {
+  /** Returns by how much the wall clock may be ahead now, for a lifetime that began at this append time. */
+  doubtOf(): (appendTimeUs: number, lifetimeMs: number) => number;
+  /**
+   * Asks the leader to expire those of the keys that are overdue.
+   * @returns the end of its log afterwards, or undefined if it has not finished or was not reached
+   */
+  askLeader(touched: TouchedKeys): Promise<number | undefined>;
+  /** Limits the keys on which the walks of all partitions work together. */
+  readonly turns: Semaphore;
+}
+
+export interface ExpiringPartition {
+  readonly topicId: number;
+  readonly replica: PartitionMachine;
+  readonly raft: Replica<CommandOutcome, ProposedCommand>;
+  readonly clock: Clock;
+  readonly hasLevel: HasLevel;
+  readonly host: ExpiryHost;
+  /**
+   * Appends records of the server, ahead of the appends that wait for them.
+   * @returns false if the condition may not hold
+   */
+  append(records: readonly RecordFields[], unchanged: UnchangedKeys): Promise<boolean>;
+  /** Counts the keys that have got their tombstones. */
+  expired(keyCount: number): void;
+}

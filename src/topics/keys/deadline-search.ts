@@ -1,0 +1,125 @@
+import { KeyRange } from "../../storage/sorted-runs/run-format.ts";
+import { type Last, Selection, type SortedKeys } from "../../storage/sorted-runs/selection.ts";
+import { NEVER } from "../records/deadlines.ts";
+import {
+  ALL_DEADLINES,
+  deadlinesAt,
+  recordsOfListed,
+  SECOND_US,
+  secondOf,
+  secondOfListed,
+} from "./deadline-format.ts";
+import { KeyBuffer } from "./key-buffer.ts";
+import { OLD_STREAM_TIMERS, recordsOfOldTimer } from "./key-format.ts";
+import type { KeyIndex } from "./key-index.ts";
+import type { Part } from "./key-search.ts";
+
+/** A record with a deadline. A later record of its key may have superseded it. */
+export interface ListedDeadline {
+  /** The records of its key. */
+  readonly key: KeyRange;
+  readonly offset: number;
+  /** The start of the second under which it is listed. */
+  readonly listedUs: number;
+}
+
+export interface DeadlineQuery {
+  /** The seconds from that of `fromUs` on that begin before `untilUs`. */
+  readonly fromUs: number;
+  readonly untilUs: number;
+  /** The offsets. */
+  readonly from: number;
+  readonly before: number;
+}
+
+type Visit = (found: readonly ListedDeadline[]) => Promise<void>;
+
+/** Finds the records of one replica whose deadlines lie in a span of time. */
+export class DeadlineSearch {
+  readonly #index: KeyIndex;
+  /** For each file, a span in which it lists nothing, so that the files without due records are not read. */
+  readonly #empty = new WeakMap<Part, { readonly fromUs: number; readonly nextUs: number }>();
+
+  constructor(index: KeyIndex) {
+    this.#index = index;
+  }
+
+  /**
+   * Visits the records file by file, some perhaps twice. It waits for those that are not indexed yet.
+   * @returns a time before which the offsets have no further deadline
+   * @throws DRAINING; what `visit` throws
+   */
+  async forEach(query: DeadlineQuery, visit: Visit): Promise<number> {
+    const index = this.#index;
+    await index.load();
+    let nextUs = NEVER;
+    for (let at = query.from; ;) {
+      const from = Math.max(at, index.removals.startOffset);
+      if (from >= query.before) return nextUs;
+      const part = index.partAt(from);
+      if (part === undefined) {
+        await index.index(from);
+        continue;
+      }
+      const inPart = { ...query, from, before: Math.min(query.before, part.end) };
+      const partNextUs = await this.#search(part, inPart, visit);
+      if (partNextUs === undefined) continue;
+      nextUs = Math.min(nextUs, partNextUs);
+      at = inPart.before;
+    }
+  }
+
+  /** @returns undefined if the part was dropped */
+  async #search(part: Part, query: DeadlineQuery, visit: Visit): Promise<number | undefined> {
+    const { fromUs, untilUs } = query;
+    if (part instanceof KeyBuffer) {
+      // A search would sort it.
+      if (secondOf(part.deadlineUsMin) >= untilUs) return part.deadlineUsMin;
+    } else {
+      const empty = this.#empty.get(part);
+      if (empty && empty.fromUs <= fromUs && empty.nextUs >= untilUs) return empty.nextUs;
+    }
+    let [emptyFromUs, nextUs] = [fromUs, NEVER];
+    const isValid = await this.#index.use(part, true, async (keys) => {
+      if (fromUs === 0)
+        await this.#list(keys, OLD_STREAM_TIMERS, query, (lasts) =>
+          visit(listedOf(lasts, recordsOfOldTimer, 0)),
+        );
+      for (;;) {
+        const [next] = await keys.keysAfter(ALL_DEADLINES, deadlinesAt(emptyFromUs, false), 1);
+        const listedUs = next === undefined ? NEVER : secondOfListed(next);
+        nextUs = listedUs;
+        if (listedUs >= untilUs) return;
+        await this.#list(keys, deadlinesAt(listedUs, true), query, (lasts) =>
+          visit(listedOf(lasts, recordsOfListed, listedUs)),
+        );
+        emptyFromUs = listedUs + SECOND_US;
+      }
+    });
+    if (!isValid) return undefined;
+    // A search from 0 also has to find the old timers.
+    this.#empty.set(part, { fromUs: Math.max(1, emptyFromUs), nextUs });
+    return nextUs;
+  }
+
+  #list(
+    keys: SortedKeys,
+    range: KeyRange,
+    { from, before }: DeadlineQuery,
+    visit: (lasts: readonly Last[]) => Promise<void>,
+  ): Promise<void> {
+    return keys.forEachLast(range, new Selection(from, before, 1, false), { before }, visit);
+  }
+}
+
+function listedOf(
+  lasts: readonly Last[],
+  recordsOf: (listed: KeyRange) => Uint8Array,
+  listedUs: number,
+): ListedDeadline[] {
+  return lasts.map(({ key, value }) => ({
+    key: new KeyRange(recordsOf(key)),
+    offset: value,
+    listedUs,
+  }));
+}
