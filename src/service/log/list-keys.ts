@@ -95,6 +95,10 @@ export const LIST_KEYS: Operation<ListKeysRequest, ListKeysResult> = {
     const partition = topic.partition?.index;
     if (position !== undefined && request.consistency !== "replica" && mayDelete(topic))
       await topic.confirm({ caller: context });
+    if (need === "leader") {
+      const touched = { keys: [selector.key], isPrefix: selector.isPrefix === true };
+      await topic.expiry.pass(touched, context);
+    }
     const start = position && ({ at: "offset", offset: position.readOffset } as const);
     const end = await resolveStart(
       topic,

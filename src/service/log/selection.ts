@@ -118,8 +118,7 @@ export async function resolveStart(
   const mustSeeTombstones = isSearch && consistency === undefined && mayDelete(topic);
   const isConfirmed = need === "leader" || mustSeeAll || mustSeeTombstones;
   if (isConfirmed) await topic.confirm({ caller: context });
-  // A list of all keys has an empty prefix.
-  if (isConfirmed && key !== undefined && (isSearch || isPrefix))
+  if (isConfirmed && isSearch)
     await topic.expiry.pass({ keys: [key], isPrefix: isPrefix === true }, context);
   if (mustSeeAll || (mustSeeTombstones && topic.mayHideHistories))
     await requireNative(topic, { keys }, context);
