@@ -9,7 +9,7 @@ import { test } from "node:test";
 import { REDO_NAME } from "../../src/storage/layout.ts";
 import { Log } from "../../src/storage/log.ts";
 import type { LogExtent } from "../../src/storage/log-types.ts";
-import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
+import { SimCrash, SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
 import { DIR } from "./fixture.ts";
 import {
@@ -44,7 +44,7 @@ function interrupt(fs: SimFileSystem, random: () => number): SimFileSystem {
   return fs.reopen();
 }
 
-/** Starts until a start is not interrupted. Each is followed by a power cut, if it is interrupted. */
+/** Starts until a start is not interrupted. */
 async function restart(stopped: SimFileSystem, extent: LogExtent, random: () => number) {
   for (let fs = stopped; ; fs = interrupt(fs, random)) {
     if (random() < 0.5) fs.stopAtChange(integerFrom(random, 1, 12));
@@ -117,3 +117,23 @@ for (const layout of LAYOUTS) {
     }
   });
 }
+
+test("a start syncs the redo file of a killed server before it overwrites a frame", async () => {
+  for (const seed of seedsFromEnv(12)) {
+    const random = makeRandom(seed);
+    const killed = new SimFileSystem(random);
+    const { extent, log, records } = await fillLog(optionsOf(killed), "dense", random, 1);
+    const stopAtSync = (fs: SimFileSystem, name: string) =>
+      fs.onStep((_, op, path) => {
+        if (op === "sync" && path.endsWith(name)) throw new SimCrash();
+      });
+    stopAtSync(killed, REDO_NAME);
+    await assert.rejects(log.overwrite(0, ENTRY_RECORDS, removalOf([2, 5, 8])));
+    const starting = killed.reopen();
+    stopAtSync(starting, ".log");
+    await assert.rejects(Log.openAt(optionsOf(starting), extent));
+    starting.crash(0.5);
+    const after = await Log.openAt(optionsOf(starting.reopen()), extent);
+    assertOnlyRemoved(await READERS.scan(after), records, [2, 5, 8]);
+  }
+});
