@@ -217,6 +217,8 @@ export interface ErasureCall {
   readonly topicId: number;
   /** The call waits only for the jobs of these keys. By default, it waits for those of all deleted keys. */
   readonly selector?: KeySelector | undefined;
+  /** With "requested", only the tombstones of `DeleteKeys` erase, and the others keep their deadline. */
+  readonly scope?: "all" | "requested";
   readonly caller: Abortable;
   /** When the wait ends, in monotonic time. */
   readonly endMs: number;

@@ -13,6 +13,7 @@ import { expireKeys } from "./maintenance/key-expiry.ts";
 import { KeyIndexer } from "./maintenance/key-indexer.ts";
 import { OVERDUE_CHECK_MS } from "./maintenance/overdue.ts";
 import type { ReplicaHealth } from "./maintenance/replica-health.ts";
+import { REQUESTED_ERASURE_MS, RequestedErasures } from "./maintenance/requested-erasures.ts";
 import { scrubberOf } from "./maintenance/scrubber.ts";
 import type { NodeView } from "./node-view.ts";
 import type { NodeWork } from "./status/metrics.ts";
@@ -46,6 +47,7 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
   const { producers } = node.stateMemory;
   const scrubber = scrubberOf(node, signal);
   const indexer = new KeyIndexer(node, signal);
+  const requested = new RequestedErasures(node, retention.keyErasure, signal);
   const cleanup = every(node.settings.retentionIntervalMs);
   // Slightly later, so that a compaction can begin in the round that has planned it.
   const rewriting = { ...cleanup, firstMs: cleanup.everyMs + SOON_MS };
@@ -95,6 +97,7 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
         for (const { handle } of node.replicaIndex.using("groups")) handle.groups.passTombstones();
       }),
       task("expire keys", CONTROL, () => expireKeys(node)),
+      task("begin requested erasures", every(REQUESTED_ERASURE_MS), () => requested.beginAll()),
       task("announce reads by key", INDEXING, () => indexer.announce()),
       task("index keys", INDEXING, () => indexer.catchUp()),
       task("move leaders without a key index", INDEXING, () => control.leaders.leaveUnindexed()),

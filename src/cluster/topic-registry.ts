@@ -45,6 +45,7 @@ import type {
 import type { Archiver } from "./backup/archiver.ts";
 import { ClusterBackups } from "./backup/backups.ts";
 import type { LocalNode } from "./local-node.ts";
+import { waitForTrim } from "./maintenance/trim-hold.ts";
 import type { NodeView } from "./node-view.ts";
 import { type AcceptedOutcome, foreignOutcome } from "./replicas/catalogue-replica.ts";
 import type { LocalReplica } from "./replicas/reconciler.ts";
@@ -185,7 +186,9 @@ export class TopicRegistry implements Topics {
 
   async beforeTrim(name: string, beforeOffset: number, uploadMsMax: number): Promise<void> {
     const topic = this.#node.replicas.find(name);
+    const endMs = this.#node.clock.monotonicMs() + uploadMsMax;
     await this.#archiver.lastUploads.beforeTrim(topic, beforeOffset, uploadMsMax);
+    await waitForTrim(this.#node, topic, beforeOffset, endMs);
   }
 
   list(options: TopicFilter): TopicPage {

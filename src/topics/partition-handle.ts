@@ -35,6 +35,7 @@ import { KeyExpiry, noneWritten } from "./expiry/key-expiry.ts";
 import { withKeyTtl } from "./expiry/key-ttl.ts";
 import { GroupsHandle } from "./groups-handle.ts";
 import { Keeper, type KeepingTrim } from "./jobs/keeper.ts";
+import { RunningDeletions } from "./jobs/running-deletions.ts";
 import { JobsHandle } from "./jobs-handle.ts";
 import { mayHaveDeletedJobs, withoutDeletedJobs } from "./keys/deleted-jobs.ts";
 import { IdLookups } from "./keys/id-lookups.ts";
@@ -95,6 +96,7 @@ import {
   waitingRangeOf,
   withPromise,
 } from "./state/erasure-point.ts";
+import { mayHaveLeftovers } from "./state/leftovers.ts";
 import type { CommandOutcome } from "./state/partition-state.ts";
 import { hasArchivedName } from "./state/restore-point.ts";
 import type { ErasedTombstones } from "./state/tombstone-removal.ts";
@@ -164,6 +166,7 @@ export class PartitionHandle implements Partition {
   readonly groups: GroupsHandle;
   readonly jobs: JobsHandle;
   readonly keeper: Keeper;
+  readonly deletions: RunningDeletions;
   readonly expiry: KeyExpiry;
   readonly changes: PartitionChanges;
   /** See `definitions/id-base.ts`. */
@@ -251,6 +254,7 @@ export class PartitionHandle implements Partition {
     });
     this.jobs = new JobsHandle(this.groups, this.delays, options.admitJobChange);
     this.keeper = new Keeper(this.groups.led, raft);
+    this.deletions = new RunningDeletions(clock);
     this.expiry = new KeyExpiry({
       topicId: entry.id,
       replica,
@@ -499,13 +503,9 @@ export class PartitionHandle implements Partition {
     if (batch.mayHaveTombstones === false) return undefined;
     const mode = this.#replica.state.settings.eraseDeletedKeys;
     if (batch.isFromKafka)
-      return mode === ERASE_AUTO ? markTombstones(recordsOf(batch), () => false) : undefined;
-    if (mode !== ERASE_AUTO && mode !== ERASE_ON)
-      return markTombstones(recordsOf(batch), () => undefined);
-    const nowUs = this.#clock.wallUs();
-    const delayed = batch.options?.filter((one) => one.delayMs || (one.notBeforeUs ?? 0) > nowUs);
-    const indexes = new Set(delayed?.map(({ index }) => index));
-    return markTombstones(recordsOf(batch), (index) => !indexes.has(index));
+      return mode === ERASE_AUTO ? markTombstones(recordsOf(batch), false) : undefined;
+    const erases = mode === ERASE_AUTO || mode === ERASE_ON;
+    return markTombstones(recordsOf(batch), erases ? true : undefined);
   }
 
   /** The null values that the replicas mark in place of {@link #marked}, so that their batch stays compressed. */
@@ -631,8 +631,7 @@ export class PartitionHandle implements Partition {
     const isRelay = clientIdOf(producer?.id ?? "").startsWith(RELAY_PRODUCER_PREFIX);
     const annotated = annotateBatch(sent, { options: resolved, writer, isRelay, isStamped });
     checkRoomForCopies(annotated, maxRecordBytes);
-    const { eraseDeletedKeys: mode = ERASE_OFF } = this.#replica.state.settings;
-    if (mode !== ERASE_OFF) refuseDelayedTombstones(annotated, mode === ERASE_ON);
+    refuseDelayedTombstones(annotated);
     return annotated;
   }
 
@@ -794,9 +793,9 @@ export class PartitionHandle implements Partition {
 
   /** Makes the tombstones of the step erase the earlier records of their keys. */
   async eraseKeys(step: ErasureStep): Promise<void> {
-    const { endOffset, isAll, postponed, released } = step;
+    const { endOffset, isAll, deferredFrom = endOffset, postponed, released } = step;
     const command: ProposedCommand =
-      postponed.length + released.length > 0
+      postponed.length + released.length > 0 || deferredFrom < endOffset
         ? { kind: "erase-keys-except", ...step }
         : { kind: isAll ? "erase-keys" : "erase-marked-keys", endOffset };
     await this.#propose(command, "compacted");
@@ -809,6 +808,18 @@ export class PartitionHandle implements Partition {
 
   async removeTombstones(mark: number): Promise<void> {
     await this.#propose({ kind: "remove-tombstones", mark }, "compacted");
+  }
+
+  async noteDeletion({ caller }: Waiting = {}): Promise<void> {
+    const { state } = this.#replica;
+    const isNeeded = state.leftovers.notedUs === undefined && mayHaveLeftovers(state);
+    if (isNeeded && this.#hasLevel(LEVELS.deletionCause))
+      await this.#propose({ kind: "note-deletion" }, "compacted", { caller, makesRoom: true });
+  }
+
+  /** Makes all replicas erase the trimmed records that they still have. */
+  async eraseTrimmed(): Promise<void> {
+    await this.#propose({ kind: "erase-trimmed" }, "compacted", { makesRoom: true });
   }
 
   /** Notes that no tombstone of this promise is waiting any more. */
@@ -974,6 +985,11 @@ export class PartitionHandle implements Partition {
 
   get mayHideHistories(): boolean {
     return waitingRangeOf(this.#replica.state) !== undefined;
+  }
+
+  get deferrableFrom(): number {
+    const waiting = this.#hasLevel(LEVELS.deletionCause) && waitingRangeOf(this.#replica.state);
+    return waiting ? waiting.from : Number.POSITIVE_INFINITY;
   }
 
   async findDeletedSince(keys: readonly Uint8Array[], offset: number): Promise<boolean[]> {

@@ -39,6 +39,7 @@ import type {
 } from "./groups/jobs/job.ts";
 import type { Lag } from "./groups/lag.ts";
 import type { Halt, HeldRecords } from "./groups/state.ts";
+import type { RunningDeletions } from "./jobs/running-deletions.ts";
 import type { OffsetRange } from "./keys/key-query.ts";
 import type { KeyWalk, OrderedQuery } from "./keys/ordered-keys.ts";
 import type {
@@ -195,7 +196,10 @@ export interface Topics {
    * @throws TOPIC_NAME_INVALID, TOPIC_NOT_FOUND, TOPIC_REPLACED, TOPIC_RESERVED, DRAINING
    */
   delete(name: string, topicId?: number, uploadMsMax?: number): Promise<DeletedTopic>;
-  /** Waits up to `uploadMsMax` for the continuous archive to get the records below the offset, if a consistent cut may need them. */
+  /**
+   * Waits up to `uploadMsMax` for the continuous archive to get the records below the offset, if a consistent cut may need them,
+   * and for the erasures that need tombstones there.
+   */
   beforeTrim(name: string, beforeOffset: number, uploadMsMax: number): Promise<void>;
   /** Topics in name order, at most `limit`. */
   list(options: TopicFilter): TopicPage;
@@ -385,6 +389,11 @@ export interface Partition extends PartitionView {
   readonly erasedKeysOffset: number;
   /** False if no tombstone waits to erase its key, not even in an open transaction. */
   readonly mayHideHistories: boolean;
+  /** From this offset on, tombstones may wait for a deadline that one of `DeleteKeys` would not have. It may be infinite. */
+  readonly deferrableFrom: number;
+  readonly deletions: Pick<RunningDeletions, "begin" | "end">;
+  /** Has the trimmed and aborted records erased by the deadline of a deletion, because no list shows their keys. */
+  noteDeletion(waiting?: Waiting): Promise<void>;
   /** Whether a tombstone from `offset` on waits to erase each of the keys. */
   findDeletedSince(keys: readonly Uint8Array[], offset: number): Promise<readonly boolean[]>;
   /**

@@ -50,7 +50,7 @@ test("a file with a record that the topic would refuse appends nothing", async (
     [
       json({ key: "k", deletion: true, headers: dueIn(1) }),
       "--input json",
-      /tombstone that erases its key cannot be delayed/,
+      /a tombstone cannot be delayed/,
     ],
   ] as const) {
     const command = `produce strict ${file("lines", content)} --batch-records 1 ${flags}`;

@@ -185,6 +185,9 @@ export class FakeTopic implements Partition {
   readonly walkKeys = () => ({ next: async () => ({ records: [], through: undefined }) });
   readonly erasedKeysOffset = 0;
   readonly mayHideHistories = false;
+  readonly deferrableFrom = Number.POSITIVE_INFINITY;
+  readonly deletions = { begin() {}, end() {} };
+  readonly noteDeletion = async () => {};
   readonly findDeletedSince = async (keys: readonly Uint8Array[]) => keys.map(() => false);
 
   select({ key, isPrefix }: KeySelector): KeyedRecords {

@@ -1,10 +1,6 @@
 import { MalformedBytesError } from "../../base/bytes.ts";
 import type { RecordBlock } from "../../storage/record-block.ts";
-import {
-  type KeyErasure,
-  NO_KEY_ERASURE,
-  waitingRangeOf,
-} from "../../topics/state/erasure-point.ts";
+import { erasesKeys, type KeyErasure, NO_KEY_ERASURE } from "../../topics/state/erasure-point.ts";
 import { PartitionState } from "../../topics/state/partition-state.ts";
 
 /**
@@ -53,16 +49,16 @@ interface RecordOrder {
   readonly compactedTo: number;
   /** The topic was restored with gaps below `gapEnd`. Any restored record, up to `end`, may have superseded those. */
   readonly inherited?: { readonly gapEnd: number; readonly end: number };
-  /** Tombstones below this offset may be removed. Undefined: the state cannot be read. */
+  /** Tombstones below this offset are removed. Undefined: the state cannot be read. */
   readonly marksBefore: number | undefined;
   /** Identifies the last erasure of copies of delayed records. Absent if there was none. */
   readonly erasureId?: number;
-  /** Unlike compaction, it leaves the other keys their histories. */
+  /** Unlike compaction, it leaves the other keys their histories, and it removes no tombstone that is the last of its key. */
   readonly keyErasure: KeyErasure;
   /** The offset after the last copy of a delayed record. */
   readonly copiesEnd: number;
-  /** No tombstone below this offset has yet to erase its key. */
-  readonly erasedEnd: number;
+  /** See `erasesKeys`. */
+  readonly isErasingKeys: boolean;
   /** Offsets at which append times were set back. Between them they never fall. */
   readonly timeResets: readonly number[];
   /** The topic was restored: its records may be older than the topic itself. */
@@ -81,11 +77,19 @@ export function supersededTo(order: RecordOrder, removed: number): number {
 /** Assumes the worst for a state that only a newer version can read, so that its topic can still be backed up. */
 export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
   try {
-    const decoded = PartitionState.decode(state);
-    const { compaction, delays, timeResets, restore, erasure, keyErasure } = decoded;
-    const { restoredEndMax, lastAppendTimeUs = 0 } = decoded;
-    const compactedTo = compaction.endOffset;
-    const marksBefore = Math.max(compaction.marksBefore, decoded.tombstoneRemoval.removed.mark);
+    const {
+      compaction,
+      delays,
+      timeResets,
+      restore,
+      settings,
+      erasure,
+      keyErasure,
+      deletionsEnd,
+      restoredEndMax,
+      lastAppendTimeUs = 0,
+    } = PartitionState.decode(state);
+    const { endOffset: compactedTo, marksBefore } = compaction;
     const isRestored = restore !== undefined;
     const erased = erasure.id > 0 && { erasureId: erasure.id };
     return {
@@ -95,7 +99,7 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
       marksBefore,
       keyErasure,
       copiesEnd: delays.copies.end,
-      erasedEnd: Math.min(keyErasure.endOffset, waitingRangeOf(decoded)?.from ?? nextOffset),
+      isErasingKeys: erasesKeys({ settings, deletionsEnd, keyErasure }),
       timeResets,
       isRestored,
       lastAppendTimeUs,
@@ -107,7 +111,7 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
       compactedTo: nextOffset,
       keyErasure: NO_KEY_ERASURE,
       copiesEnd: nextOffset,
-      erasedEnd: 0,
+      isErasingKeys: false,
       timeResets: [],
       isRestored: true,
       ...unknown,

@@ -125,11 +125,10 @@ export class RecordTransfer {
     this.#notes = [...planned.plan.notes];
     this.#meter = new SliceMeter(planned.plan.slices);
     if (options.undoesDeletions) return;
-    const noteDoubt = (why: string) => {
-      const note = `may have records of keys that were deleted later, because ${why}`;
+    const noteDamage = ({ metadata }: ProglogError) => {
+      const note = `may have records of keys that were deleted later, because "${metadata["key"]}" is corrupt`;
       if (!this.#notes.includes(note)) this.#notes.push(note);
     };
-    const noteDamage = ({ metadata }: ProglogError) => noteDoubt(`"${metadata["key"]}" is corrupt`);
     const { untilUs, mayBeInexact, deletionLimits } = options;
     const openSuccessors = async () =>
       (await options.openSuccessors?.(planned.archive.topicId)) ?? [];
@@ -138,7 +137,6 @@ export class RecordTransfer {
       untilUs,
       openSuccessors,
       onDamage: mayBeInexact ? noteDamage : undefined,
-      onMissed: () => noteDoubt("compaction removed tombstones before a backup read them"),
     };
     const read = (from: number, to: number) => this.#readPlanned(from, to);
     this.#deletions = new LaterDeletions(search, read, deletionLimits);

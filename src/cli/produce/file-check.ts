@@ -8,9 +8,9 @@ import { encodedBytes } from "../../client-core/records.ts";
 import type { TopicSettings } from "../../gen/proglog/v1/topic_service_pb.ts";
 import { ENVELOPE_BYTES_MAX } from "../../storage/frame.ts";
 import { RECORD_ID_LENGTH_MAX } from "../../topics/definitions/names.ts";
-import { markOf } from "../../topics/records/erasing-mark.ts";
 import {
   clientTimeBytesOf,
+  DELAYED_TOMBSTONE,
   findRecordFault,
   HAS_SERVER_HEADER,
   isTombstone,
@@ -111,8 +111,7 @@ function checkRecord(
         "DELAY_TOO_LONG",
       );
     }
-    if ((settings.eraseDeletedKeys ?? markOf(frame.after)) && isTombstone(frame.after))
-      throw new RecordRefusedError("a tombstone that erases its key cannot be delayed");
+    if (isTombstone(frame.after)) throw new RecordRefusedError(DELAYED_TOMBSTONE);
   }
   const bytesMax = (settings.maxRecordBytes ?? Number.POSITIVE_INFINITY) - ENVELOPE_BYTES_MAX;
   const sentBytes = encodedBytes(frame, end - start);

@@ -14,7 +14,7 @@ import type { ServerConnection } from "../server-connection.ts";
 import { type Diagnosis, warning } from "./diagnosis.ts";
 import { preview } from "./job-reports.ts";
 import { listVisibleTopics } from "./partition-checks.ts";
-import { describeHold } from "./retention-holds.ts";
+import { adviceOnHold } from "./retention-holds.ts";
 import { compactionRisks } from "./setting-risks.ts";
 
 const CHECK = "dead letters";
@@ -84,7 +84,7 @@ async function examineHolds(
   if (lagging.length === 0 && !groups.some(({ status }) => status?.asideRecords)) return [];
   const found = await getTopic(server, { topic });
   const holds = lagging.flatMap((group) => {
-    const hold = hasRetention ? describeHold(found, group) : undefined;
+    const hold = hasRetention ? adviceOnHold(found, group) : undefined;
     if (hold === undefined) return [];
     return warning(
       "retention",

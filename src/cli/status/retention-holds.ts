@@ -12,7 +12,7 @@ import { getTopic, listGroups } from "../partitions.ts";
 import type { ServerConnection } from "../server-connection.ts";
 
 /** Undefined unless the group holds back retention. `what` completes a sentence that begins with the group. */
-export function describeHold(found: GetTopicResponse, group: Group) {
+export function adviceOnHold(found: GetTopicResponse, group: Group) {
   if (found.topic === undefined || !holdsBackRetention(found, group, Date.now())) return undefined;
   return {
     what: `keeps records beyond the retention of ${retentionOf(found.topic)}, because it has not finished them`,
@@ -41,7 +41,7 @@ export async function reportHolds(
 }
 
 export function sayHold(found: GetTopicResponse, group: Group, context: CommandContext): void {
-  const hold = describeHold(found, group);
+  const hold = adviceOnHold(found, group);
   if (hold !== undefined) context.say(`Consumer group ${group.name} ${hold.what}. ${hold.fix}`);
 }
 

@@ -12,18 +12,18 @@ import { ERASE_OFF } from "../../base/setting-definitions.ts";
 import { waitFor } from "../../base/wait.ts";
 import { membersOf } from "../../raft/core.ts";
 import { erasureOff } from "../../topics/definitions/errors.ts";
-import { erasableEndOf } from "../../topics/erasure/aborted-eraser.ts";
 import { UNKNOWN } from "../../topics/keys/key-query.ts";
 import type { KeySelector } from "../../topics/records/reads.ts";
-import { isPostponed, wholeStep } from "../../topics/state/erasure-point.ts";
+import { isPostponed } from "../../topics/state/erasure-point.ts";
+import { hasRemovedRecords } from "../../topics/state/leftovers.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import type { ErasureCall, NamedJob } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
 import { callReplicas } from "../peers/replica-calls.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
-import { propose } from "../transactions/propose.ts";
-import { hasRemovedRecords, type WantedErasure } from "./journal-purge.ts";
+import type { WantedErasure } from "./journal-purge.ts";
 import type { KeyErasurePlanner, Scope } from "./key-erasure.ts";
+import { allowTrimmedErasure, eraseAborted } from "./leftover-erasure.ts";
 import { ReplicaReports } from "./replica-reports.ts";
 
 const PAUSE_MS_MIN = 20;
@@ -63,9 +63,12 @@ export class ImmediateErasure {
   #job: NamedJob | undefined;
 
   /** @throws as `Reconciler.find` */
-  constructor(parts: Parts, { topic, topicId, selector, caller, endMs }: ErasureCall) {
+  constructor(
+    parts: Parts,
+    { topic, topicId, selector, scope = "all", caller, endMs }: ErasureCall,
+  ) {
     this.#selector = selector ?? { key: EMPTY_BYTES };
-    this.#scope = selector === undefined ? "all" : "requested";
+    this.#scope = scope;
     this.#parts = parts;
     this.#replica = parts.node.replicas.find(topic, topicId);
     this.#caller = caller;
@@ -93,7 +96,9 @@ export class ImmediateErasure {
     await this.#erase();
     const abortedEnd = state.transactions.aborted.end;
     await this.#repeat(() => this.#eraseAborted(abortedEnd));
-    await this.#repeat(() => this.#allowTrimmedErasure());
+    await this.#repeat(async () =>
+      (await allowTrimmedErasure(this.#replica)) ? undefined : "servers",
+    );
     if (state.keyErasure.endOffset === 0 && !hasRemovedRecords(state)) return;
     const point = state.keyErasure;
     await this.#repeat(async () => {
@@ -117,21 +122,9 @@ export class ImmediateErasure {
 
   /** A key that has only aborted records is in no list, and so gets no tombstone. */
   async #eraseAborted(before: number): Promise<Cause | undefined> {
-    const { state } = this.#replica.machine;
-    const endOffset = erasableEndOf(state);
-    if (state.transactions.aborted.nextFrom(state.transactions.erasedEnd) < endOffset)
-      await propose(this.#replica, { kind: "erase-aborted", endOffset }, "done", this.#caller);
-    return state.transactions.aborted.nextFrom(endOffset) < before ? "transaction" : undefined;
-  }
-
-  /** `TrimmedEraser` needs a topic that has logged an erasure. This one covers no tombstone that is kept. */
-  async #allowTrimmedErasure(): Promise<Cause | undefined> {
-    const { handle, machine } = this.#replica;
-    const { keyErasure, startOffset } = machine.state;
-    if (startOffset === 0 || keyErasure.endOffset > 0) return undefined;
-    if (machine.copies.holdsPlans) return "servers";
-    await handle.eraseKeys(wholeStep(startOffset, false));
-    return undefined;
+    const endOffset = await eraseAborted(this.#replica, this.#caller);
+    const { aborted } = this.#replica.machine.state.transactions;
+    return aborted.nextFrom(endOffset) < before ? "transaction" : undefined;
   }
 
   /** Repeats a step until it returns no cause. */

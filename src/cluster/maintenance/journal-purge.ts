@@ -10,7 +10,7 @@
 
 import { ProglogError } from "../../base/errors.ts";
 import { coveredCountOf, mayHaveTrimmedTombstones } from "../../topics/state/erasure-point.ts";
-import type { PartitionState } from "../../topics/state/partition-state.ts";
+import { hasRemovedRecords } from "../../topics/state/leftovers.ts";
 import type { NodeContext } from "../context.ts";
 import type { LocalReplica, Reconciler } from "../replicas/reconciler.ts";
 import type { ReplicaIndex } from "../replicas/replica-index.ts";
@@ -68,11 +68,6 @@ interface PurgeParts {
   /** Runs the tasks that rewrite files and purge the journal now. */
   readonly hurry: () => void;
   readonly stopping: AbortSignal;
-}
-
-/** Whether the journal may have records that are gone for readers. No list shows their keys, so those get no tombstone. */
-export function hasRemovedRecords({ compaction, startOffset, transactions }: PartitionState) {
-  return startOffset > 0 || compaction.endOffset > 0 || transactions.erasedEnd > 0;
 }
 
 export class JournalPurge {

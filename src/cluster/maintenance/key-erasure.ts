@@ -29,6 +29,7 @@ import type { KeyErasureStatus, NamedJob } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { erasureWaitUsOf } from "./erasure-wait.ts";
+import { planLeftovers } from "./leftover-erasure.ts";
 import type { ReplicaReports } from "./replica-reports.ts";
 import { StreamRemnants } from "./stream-remnants.ts";
 
@@ -94,6 +95,7 @@ export class KeyErasurePlanner {
     // An erasure frees disk space, so it does not depend on an append.
     await this.deleteRemnants(replica).catch(this.#node.errors.tolerate(replica.entry.id));
     const isOnTime = !isOn || (await this.#proposeIfDue(replica, reports));
+    await planLeftovers(replica, this.#node.clock.wallUs());
     await this.#reportLate(replica);
     const { point, planning } = this.#knownOf(replica);
     // The cancellations make the replicas purge their journals again.
@@ -233,8 +235,11 @@ export class KeyErasurePlanner {
     const isAll = first < markedFrom && markedFrom > unmarkedEndOf(last);
     const isAuto = settings.eraseDeletedKeys === ERASE_AUTO;
     const archivedEnd = isOutOfSpace ? Infinity : this.#archived.of(replica);
+    const runningFrom = scope === "requested" ? handle.deletions.firstOffset : Infinity;
+    if (runningFrom <= first) return "index";
     const end = Math.min(
       stableOffset,
+      runningFrom,
       archivedEnd,
       isAll ? markedFrom : isAuto ? Infinity : before,
     );

@@ -15,6 +15,7 @@ import { keyIndexHandlers } from "./key-indexer.ts";
 import { type LaggingReplica, missingBytesOf } from "./missing-bytes.ts";
 import type { OtherReplica } from "./open-cases.ts";
 import { OutcomeChecks } from "./outcome-checks.ts";
+import { rewrittenCountOf } from "./trim-hold.ts";
 import { Verdicts } from "./verdicts.ts";
 
 /** Topics that one look takes, in turn: each costs a system call. */
@@ -105,6 +106,10 @@ export class ReplicaHealth {
           return here?.entry.replicaId === replicaId ? here.machine.history.nextOffset : undefined;
         }),
       keyErasure: (id) => this.#node.replicas.get(id)?.machine.state.keyErasure.endOffset,
+      rewritten: (id) => {
+        const here = this.#node.replicas.get(id);
+        return here && rewrittenCountOf(here.machine);
+      },
       tombstones: ({ partitionId, replicaId }) => {
         const here = this.#node.replicas.get(partitionId);
         if (here?.entry.replicaId !== replicaId) return undefined;

@@ -64,7 +64,7 @@ export class StreamRemnants {
       const page = { from: at, before: next, deferredFrom: 0 };
       const requested = await tombstones.list(page, PAGE_RECORDS, ALWAYS_WAIT);
       if (requested === UNKNOWN) return false;
-      const others = [...new Set(offsets).difference(new Set(requested))];
+      const others = offsets.filter((offset) => !requested.includes(offset));
       if (!(await this.#deleteFor(requested, before, CAUSE_DELETE_KEYS))) return false;
       if (!(await this.#deleteFor(others, before, undefined))) return false;
       at = next;

@@ -1,4 +1,5 @@
 /* The leader's decision which records retention removes. It must not depend on which replica leads (ADR 76). */
+
 import { LEVELS } from "../../base/features.ts";
 import { longestRetention, type RetentionLimits } from "../../metadata/retention-defaults.ts";
 import { trimByAge, trimBySize } from "../../topics/cleanup/retention.ts";
@@ -16,6 +17,7 @@ import type { Archiver } from "../backup/archiver.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { ReplicaReports } from "./replica-reports.ts";
+import { isTrimHeld } from "./trim-hold.ts";
 
 /** Where the jobs that consumer groups keep have ended a trim. */
 interface Stop {
@@ -192,6 +194,7 @@ export class Trimmer {
     const { beforeOffset, holders, stop } = trim;
     if (stop !== undefined && stop !== "paused")
       this.#stops.set(replica.entry.id, { offset: beforeOffset, stop });
+    if (!isOutOfSpace && (await isTrimHeld(this.#node, replica, beforeOffset))) return;
     const isDue = () => isAllowed(beforeOffset) && trim.isDue();
     if (beforeOffset <= startOffset || !isDue()) return;
     const { firstOffset } = await replica.handle.trim(beforeOffset, {}, cause, isDue, holders);

@@ -47,6 +47,8 @@ const REPLICA_CALLS = {
     request: struct(REPLICA),
     response: optional(struct({ erased: ERASED_TOMBSTONES, removedMark: INTEGER })),
   },
+  /** See `rewrittenCountOf`, for the replica of that partition; nothing if it is not in service. */
+  rewritten: { tag: 59, request: INTEGER, response: optional(INTEGER) },
   /** See `JournalPurge.finish`. */
   finishErasure: {
     tag: 11,

@@ -19,6 +19,7 @@ const USES = {
     state.compaction.endOffset > 0 ||
     erasesKeys(state) ||
     state.keyErasure.endOffset > 0 ||
+    state.leftovers.notedUs !== undefined ||
     state.transactions.erasedEnd > 0 ||
     !state.transactions.isUnused ||
     state.erasure.id > 0,

@@ -1,7 +1,7 @@
 /*
  * A list of the keys that a tombstone would delete has three parts:
  *
- * 1. The keys whose latest record is not a tombstone, or is one that has left their history.
+ * 1. The keys whose latest record is not a tombstone, or is one that has left their history or waits for its deadline.
  * 2. The other keys that have an HTTP stream, which then has no data. They are found by the records of the streams' states.
  * 3. The keys of which only copies of delayed records or of dead letters remain, because retention or compaction has removed the originals.
  */
@@ -11,7 +11,7 @@ import { elementAt } from "../../base/errors.ts";
 import { ERASE_AUTO } from "../../base/setting-definitions.ts";
 import { type FoundCopy, findAnyCopy } from "../../topics/delays/copies.ts";
 import { hasKey } from "../../topics/keys/keyed-run.ts";
-import { markOf } from "../../topics/records/erasing-mark.ts";
+import { isRequestedTombstone, markOf } from "../../topics/records/erasing-mark.ts";
 import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
 import type { KeySelector, RecordRun } from "../../topics/records/reads.ts";
 import { encodeRecords, isTombstone } from "../../topics/records/record.ts";
@@ -75,8 +75,12 @@ export function deletableParts(
   context: RequestContext,
 ): ListPart[] {
   const erasesOnlyMarked = topic.info.effectiveSettings.eraseDeletedKeys === ERASE_AUTO;
-  const isDeletable = ({ body }: Found) =>
-    !isTombstone(body) || (erasesOnlyMarked && markOf(body) !== true);
+  const { deferrableFrom } = topic;
+  const isDeletable = ({ body, offset }: Found) =>
+    !isTombstone(body) ||
+    (erasesOnlyMarked && markOf(body) !== true) ||
+    (offset >= deferrableFrom && !isRequestedTombstone(body));
+  const withTombstones = erasesOnlyMarked || deferrableFrom < readOffset;
 
   const ofRecords = (run: RecordRun) =>
     onlyKeys(
@@ -104,7 +108,7 @@ export function deletableParts(
   };
 
   const parts: ListPart[] = [
-    { selector: { ...selector, withTombstones: erasesOnlyMarked }, refine: ofRecords },
+    { selector: { ...selector, withTombstones }, refine: ofRecords },
     {
       selector: { ...selector, key: concat([STATE_PREFIX_BYTES, selector.key]) },
       refine: ofStreams,

@@ -77,7 +77,7 @@ export class PartitionDeletion {
     if (!erase || validateOnly || this.#tally.start.part?.defersErasure) return;
     const { name, id: topicId } = topic.info;
     const call = { topic: name, topicId, selector, caller: context, endMs: this.#endMs };
-    await this.#node.view.eraseDeletedKeys(call);
+    await this.#node.view.eraseDeletedKeys({ ...call, scope: "requested" });
   }
 
   async #deletePage(): Promise<Place> {
@@ -108,6 +108,7 @@ export class PartitionDeletion {
       if (page.next !== undefined)
         return { ...place, stage: page.next.part, offset: page.next.before, listedCount };
       if (listedCount === 0) await this.#endTrimmedIds();
+      if (!validateOnly && !this.#tally.keepsHistory) await topic.noteDeletion({ caller: context });
       const { logEndOffset } = topic.status();
       return { ...place, stage: JOBS, endOffset: logEndOffset, offset: 0, listedCount: 0 };
     });
@@ -147,6 +148,7 @@ export class PartitionDeletion {
     const records = encodeRecords(keys.map((key) => ({ key, isTombstone: true, cause })));
     const size = { byteCount: records.bytes.length, recordCount: records.count };
     checkBatchSize(size, context.server.limits);
+    this.#topic.deletions.begin(this.#request.selector.key, this.#topic.status().logEndOffset);
     await this.#topic
       .produce({ records }, { caller: context, span: context.span, sender: context })
       .catch((thrown: unknown) => this.#writeFailed(thrown));
@@ -165,7 +167,9 @@ export class PartitionDeletion {
     const offset = await this.#topic.jobs
       .cancelOfKeys(call, this.#context)
       .catch((thrown: unknown) => this.#writeFailed(thrown));
-    return offset === undefined ? { ...place, stage: ERASURE } : { ...place, offset };
+    if (offset !== undefined) return { ...place, offset };
+    if (!validateOnly) this.#topic.deletions.end(selector.key);
+    return { ...place, stage: ERASURE };
   }
 
   #writeFailed(thrown: unknown): never {

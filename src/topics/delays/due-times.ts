@@ -2,8 +2,7 @@ import { elementAt, ProglogError } from "../../base/errors.ts";
 import { printDuration } from "../../base/units.ts";
 import { ENVELOPE_BYTES_MAX } from "../../storage/frame.ts";
 import type { RecordOptions } from "../records/appends.ts";
-import { markOf } from "../records/erasing-mark.ts";
-import { findKey, type RecordKey } from "../records/key-hash.ts";
+import { DELAYED_TOMBSTONE, isTombstone } from "../records/record.ts";
 import { type AnnotatedBatch, COPY_OVERHEAD_BYTES } from "../records/server-headers.ts";
 
 /** Smaller steps back are taken for noise in the measurement of the cluster's clocks. */
@@ -72,24 +71,12 @@ export function checkRoomForCopies(
   }
 }
 
-/**
- * A delay holds a record back only from consumer groups, so a delayed tombstone would erase its key before it is due.
- * @param erasesAll unmarked tombstones erase too
- * @throws FIELD_INVALID
- */
-export function refuseDelayedTombstones(
-  { records, annotations }: AnnotatedBatch,
-  erasesAll: boolean,
-): void {
-  const key: RecordKey = { start: 0, end: 0, isDeletion: false };
+/** A delay holds a record back only from consumer groups, so a delayed tombstone would delete its key at once. @throws FIELD_INVALID */
+export function refuseDelayedTombstones({ records, annotations }: AnnotatedBatch): void {
   for (const { index } of annotations.dueTimes) {
-    const [start, end] = [elementAt(records.starts, index), elementAt(records.ends, index)];
-    if (!findKey(records.bytes, start, end, key) || !key.isDeletion) continue;
-    if (!erasesAll && markOf(records.bytes, start, end) !== true) continue;
-    throw new ProglogError(
-      "FIELD_INVALID",
-      `Cannot append record ${index}: a tombstone that erases its key cannot be delayed, because it would do so before it is due. Delay a job that appends the tombstone instead`,
-      { metadata: { field: "records" } },
-    );
+    if (!isTombstone(records.bytes.subarray(records.starts[index], records.ends[index]))) continue;
+    throw new ProglogError("FIELD_INVALID", `Cannot append record ${index}: ${DELAYED_TOMBSTONE}`, {
+      metadata: { field: "records" },
+    });
   }
 }

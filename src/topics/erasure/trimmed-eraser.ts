@@ -8,8 +8,8 @@ interface Copies {
 }
 
 /**
- * The rule that erases the trimmed records that share a segment with kept ones, for `EraseDeletedKeys`. No list shows their keys, so
- * those get no tombstone. Nothing of this is stored: after a restart, the leader asks again.
+ * The rule that erases the trimmed records that share a segment with kept ones: see `../state/leftovers.ts`. A caller that waits asks
+ * each replica instead. Its request is not stored, so the leader repeats it after a restart.
  */
 export class TrimmedEraser implements Rule {
   readonly #topic: StoredPartition;
@@ -29,7 +29,13 @@ export class TrimmedEraser implements Rule {
   }
 
   get isDue(): boolean {
-    return this.#savedEnd < this.#wantedEnd;
+    return this.#savedEnd < this.#endOffset;
+  }
+
+  get #endOffset(): number {
+    const { log, state } = this.#topic;
+    const { trimmedEnd } = state.leftovers;
+    return Math.max(this.#wantedEnd, trimmedEnd > log.firstOffset ? trimmedEnd : 0);
   }
 
   /**
@@ -45,7 +51,7 @@ export class TrimmedEraser implements Rule {
   }
 
   async begin(pass: Pass): Promise<Sweep> {
-    const [{ log }, from, end] = [this.#topic, this.#savedEnd, this.#wantedEnd];
+    const [{ log }, from, end] = [this.#topic, this.#savedEnd, this.#endOffset];
     // The checkpoint deletes the closed segments that have only trimmed records.
     if (log.nextOffset === end) log.roll();
     return {

@@ -67,19 +67,16 @@ export interface MarkedRecords {
 
 /**
  * Adds the field to the tombstones that lack it, and overrides it with false in the others. The records are copied only if one of them changes.
- * @param markAt returns the value for the record with that index, or undefined to leave it as it is
+ * @param erases the value to add, or undefined to add none
  */
-export function markTombstones(
-  records: RecordSpans,
-  markAt: (index: number) => boolean | undefined,
-): MarkedRecords {
+export function markTombstones(records: RecordSpans, erases: boolean | undefined): MarkedRecords {
   const { bytes, starts, ends, count } = records;
   const added = new Map<number, Uint8Array>();
   let [isErasing, isUnmarked] = [false, false];
   for (let at = 0; at < count; at += 1) {
     if (!isKeyedTombstone(bytes, starts[at]!, ends[at]!)) continue;
     const own = markOf(bytes, starts[at]!, ends[at]!);
-    const mark = own === undefined ? markAt(at) : false;
+    const mark = own === undefined ? erases : false;
     isErasing ||= mark === true;
     isUnmarked ||= mark === undefined;
     if (mark !== own) added.set(at, mark ? ERASES : ERASES_NOTHING);

@@ -123,6 +123,10 @@ export function withoutValue(bytes: Uint8Array): Uint8Array {
   return kept.bytes;
 }
 
+/** The fault of a tombstone that has a due time. */
+export const DELAYED_TOMBSTONE =
+  "a tombstone cannot be delayed; to delete a key later, append a record of that key with a ttl";
+
 /** Whether a valid record is a tombstone. */
 export function isTombstone(bytes: Uint8Array): boolean {
   let isSet = false;

@@ -857,7 +857,7 @@ async function findDifference(own: History, other: History): Promise<number | un
   }
 }
 
-const KEY_ERASURES = ["erase-keys", "erase-marked-keys", "erase-keys-except"];
+const KEY_ERASURES = ["erase-keys", "erase-marked-keys", "erase-keys-except", "erase-trimmed"];
 
 /** Whether the command lets compaction or erasure remove more records. */
 function plansRemoval(command: PartitionCommand): boolean {

@@ -259,6 +259,10 @@ const SINGLE_COMMANDS = {
   "settings-promising": [58, SETTINGS_CHANGE],
   /** Clears `KeyErasure.promised`, if it has this value. */
   "end-promise": [59, PROMISED_ERASURE],
+  /** Notes that a deletion may concern trimmed or aborted records (`leftovers.ts`). */
+  "note-deletion": [60, struct({})],
+  /** Makes the replicas erase the trimmed records that they still have, and purge their journals. */
+  "erase-trimmed": [61, struct({})],
   /** Begins the retention of tombstones that have erased their keys on every replica (`tombstone-removal.ts`). */
   "note-erased": [64, ERASED_TOMBSTONES],
   /** Removes those tombstones, if their step has this mark. */

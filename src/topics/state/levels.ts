@@ -27,6 +27,8 @@ export function refusalOfCommand(
     return levelRefusal(hasLevel, LEVELS.keyExpiry, "give a key a time to live");
   if (command.kind === "cancel-delayed")
     return levelRefusal(hasLevel, LEVELS.hiddenJobs, "hide a canceled job from readers");
+  if (command.kind === "note-deletion" || command.kind === "erase-trimmed")
+    return levelRefusal(hasLevel, LEVELS.deletionCause, "erase trimmed records by a deadline");
   if (ERASURE_COMMANDS.has(command.kind))
     return levelRefusal(hasLevel, LEVELS.heldErasure, `replicate the command "${command.kind}"`);
   if (command.kind === "append" && command.keptTombstones !== undefined)
@@ -73,7 +75,7 @@ export function needLevelOfState(hasLevel: HasLevel, archived: PartitionState): 
   if (!archived.canceled.isUnused)
     needLevel(hasLevel, LEVELS.hiddenJobs, "restore a topic with these canceled jobs");
   if (hasExceptions(archived.keyErasure))
-    needLevel(hasLevel, LEVELS.heldErasure, "restore a topic with a postponed erasure");
+    needLevel(hasLevel, LEVELS.heldErasure, "restore a topic with a postponed or deferred erasure");
   if (archived.kept.isUsed)
     needLevel(hasLevel, LEVELS.keptLetters, "restore a topic that has kept dead letters");
   for (const { settings, state } of archived.groups.all()) {

@@ -38,6 +38,7 @@ import { TransactionalIdTable } from "../transactions/transactional-ids.ts";
 import { CanceledOriginals } from "./canceled-originals.ts";
 import { DEADLINES, type Deadlines } from "./deadlines.ts";
 import { KEY_ERASURE, type KeyErasure, NO_KEY_ERASURE } from "./erasure-point.ts";
+import { isLeftoversUsed, LEFTOVERS, type Leftovers, NO_LEFTOVERS } from "./leftovers.ts";
 import { RECORD_SIZES, type RecordSizes } from "./record-sizes.ts";
 import { RESTORE_POINT, type RestorePoint } from "./restore-point.ts";
 import {
@@ -135,6 +136,7 @@ interface SectionData {
   /** The offsets of the states and closing marks of HTTP streams that were appended since feature level 25. */
   streamRecords: OffsetRanges;
   kept: KeptJobs;
+  leftovers: Leftovers;
   /** Undefined until a key has had a deadline. */
   deadlines: Deadlines | undefined;
   /** Invariant: `removed.before <= erased.before <= keyErasure.endOffset`. */
@@ -183,6 +185,7 @@ export function newPartitionData(extent: PartitionExtent): PartitionData {
     deletionsEnd: 0,
     streamRecords: new OffsetRanges(STREAM_RANGES_MAX),
     kept: new KeptJobs(),
+    leftovers: NO_LEFTOVERS,
     deadlines: undefined,
     tombstoneRemoval: NO_TOMBSTONE_REMOVAL,
   };
@@ -367,6 +370,12 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
     codec: codecOf(CanceledOriginals),
     isUsed: (originals) => !originals.isUnused,
     isLarge: true,
+  },
+  leftovers: {
+    tag: 36,
+    codec: LEFTOVERS,
+    isUsed: isLeftoversUsed,
+    isOmittedFromBackups: true,
   },
   tombstoneRemoval: {
     tag: 38,

@@ -36,6 +36,7 @@ import type { CanceledOriginals } from "./canceled-originals.ts";
 import type { CommandOf, PartitionCommand } from "./commands.ts";
 import { type Deadlines, withTtlFrom } from "./deadlines.ts";
 import { type KeyErasure, keyErasureAfter, withoutPromise, withPromise } from "./erasure-point.ts";
+import { type Leftovers, withNote, withTrimmedErased } from "./leftovers.ts";
 import {
   type ArchivedPoint,
   type CompactionPoint,
@@ -296,6 +297,10 @@ export class PartitionState {
     return this.#data.keyErasure;
   }
 
+  get leftovers(): Leftovers {
+    return this.#data.leftovers;
+  }
+
   get tombstoneRemoval(): TombstoneRemoval {
     return this.#data.tombstoneRemoval;
   }
@@ -537,6 +542,12 @@ export class PartitionState {
         if (command.endOffset > removableEndOf(data))
           return refuse("OFFSET_OUT_OF_RANGE", { offset: command.endOffset });
         data.keyErasure = keyErasureAfter(data.keyErasure, command, data.delays.copies.end);
+        return { kind: "compacted" };
+      case "note-deletion":
+        data.leftovers = withNote(data.leftovers, command.clockUs);
+        return { kind: "compacted" };
+      case "erase-trimmed":
+        data.leftovers = withTrimmedErased(data.leftovers, data, command.clockUs);
         return { kind: "compacted" };
       case "note-erased":
         if (command.before > data.keyErasure.endOffset)

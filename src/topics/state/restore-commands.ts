@@ -190,6 +190,7 @@ function merged(end: RestoreEnd): PartitionData {
       nextOffset,
     ),
     kept: own.kept,
+    leftovers: own.leftovers,
     // The archive may have tombstones that the original had removed, with the records that they erase.
     tombstoneRemoval: own.tombstoneRemoval,
     archived: own.archived,

@@ -9,6 +9,7 @@ import { Journal } from "../../../src/journal/journal.ts";
 import { CHECKPOINT_NAME } from "../../../src/storage/layout.ts";
 import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import { OUTCOME_DEAD_LETTER } from "../../../src/topics/groups/commands.ts";
+import { wholeStep } from "../../../src/topics/state/erasure-point.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { appendAborted, appendOpen } from "../../support/simulated/held-transactions.ts";
 import { readToEnd } from "../../support/topic-reads.ts";
@@ -206,8 +207,7 @@ test("the erasures of an idle server share a purge", async (t) => {
   for (let round = 0; round < 5; round += 1) {
     await append(cluster, "ann", "secret");
     await append(cluster, "ann");
-    const step = { endOffset: machine.state.nextOffset, isAll: true, postponed: [], released: [] };
-    await cluster.run(handle.eraseKeys(step));
+    await cluster.run(handle.eraseKeys(wholeStep(machine.state.nextOffset, true)));
     await cluster.clock.advance(2 * ROUND_MS);
   }
   assert.equal(purge.count, 1);

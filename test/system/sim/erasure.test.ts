@@ -9,6 +9,7 @@ import { isRunning } from "../../../src/testing/sim-machine.ts";
 import {
   COUNT,
   failsWith,
+  filesWith,
   keyIn,
   type PartitionedClients,
   simulated,
@@ -31,14 +32,6 @@ async function appendSecrets({ rpc }: PartitionedClients): Promise<void> {
     const records = [{ key: Buffer.from(key), value, headers: [{ name: "note", value }] }];
     await rpc.log.produce({ ...EVENTS, records, recordOptions: [{ id: `secret-${key}` }] });
   }
-}
-
-function filesWith({ cluster }: PartitionedClients, text: string): string[] {
-  return cluster.machines.flatMap(({ disk, name }) =>
-    [...disk.dump()]
-      .filter(([, bytes]) => Buffer.from(bytes).includes(text))
-      .map(([path]) => `${name}:${path}`),
-  );
 }
 
 test("after the call, no file has a deleted record, and nothing is waiting", () =>

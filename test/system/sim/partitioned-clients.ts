@@ -96,6 +96,14 @@ export class PartitionedClients {
   }
 }
 
+export function filesWith({ cluster }: PartitionedClients, text: string): string[] {
+  return cluster.machines.flatMap(({ disk, name }) =>
+    [...disk.dump()]
+      .filter(([, bytes]) => Buffer.from(bytes).includes(text))
+      .map(([path]) => `${name}:${path}`),
+  );
+}
+
 export async function simulated(
   seed: number,
   replicationFactor: number,

@@ -72,6 +72,8 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
     cleared: [],
   },
   "end-promise": { kind: "end-promise", endOffset: 2, unmarkedEnd: 1 },
+  "note-deletion": { kind: "note-deletion" },
+  "erase-trimmed": { kind: "erase-trimmed" },
   "note-erased": { kind: "note-erased", before: 2, markedFrom: 1, postponed: [1] },
   "remove-tombstones": { kind: "remove-tombstones", mark: 2 },
   "walked-deadlines": { kind: "walked-deadlines", beforeUs: 3_000_000, endOffset: 2 },

@@ -68,6 +68,8 @@ export class TopicTwin {
       case "settings-promising":
       case "end-promise":
       case "walked-deadlines":
+      case "note-deletion":
+      case "erase-trimmed":
       case "note-erased":
       case "remove-tombstones":
       case "compact":

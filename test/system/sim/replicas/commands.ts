@@ -82,6 +82,11 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
     ({ leader, state: { keyErasure } }) =>
       keyErasure.promised && leader.handle.endPromise(keyErasure.promised),
   ],
+  "note-deletion": [0.5, ({ leader }) => leader.handle.noteDeletion()],
+  "erase-trimmed": [
+    0.5,
+    ({ leader }) => (leader.machine.copies.holdsPlans ? undefined : leader.handle.eraseTrimmed()),
+  ],
   "note-erased": [1, shortenTombstoneRetention],
   "remove-tombstones": [1, shortenTombstoneRetention],
   archived: [
