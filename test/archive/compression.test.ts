@@ -126,6 +126,7 @@ test("a head that lists compressed blocks says so, also if another writer has up
   await renewed.append(2, TEXT);
   await renewed.backUp();
   await renewed.node.topics.update("t", ON, []);
+  await renewed.append(2, TEXT);
   const { source, open } = renewed;
   const records = await new Upload(await open(), await source.capture(), source, WEEK_MS).readAll();
   await beginRenewal(await open(), records ?? assert.fail());

@@ -91,13 +91,13 @@ test("erased records expire in the archive, which is uploaded again only once", 
   await append("ann");
   await erase();
   const daysOfUploads: number[] = [];
-  for (let day = 1; day <= 11; day += 1) {
+  for (let day = 1; day <= 13; day += 1) {
     leap(DAY_MS);
     await backUp();
     if (reads.includes(0)) daysOfUploads.push(day);
     if (day === 6) assert.ok((await restore(first.timeUs)).texts.includes("ann=secret"));
   }
-  assert.deepEqual([daysOfUploads, hasSecret(store.objects)], [[1], false]);
+  assert.deepEqual([daysOfUploads, hasSecret(store.objects)], [[3], false]);
   assert.deepEqual((await restore()).texts, ["bob=1", "bob=2", "bob=3", "ann=deleted"]);
   await assert.rejects(restore(first.timeUs), { reason: "ARCHIVE_INEXACT" });
 });

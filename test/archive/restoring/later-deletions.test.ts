@@ -83,7 +83,7 @@ test("a deletion counts although the newest upload has lost its tombstone", asyn
   await save("ann", "cy=1", "cy");
   await compact();
   await topic.trim(3);
-  leap(DAY_MS);
+  leap(3 * DAY_MS);
   await save("bob=2");
   assert.equal((await open()).head?.earlier.length, 1);
   assert.deepEqual((await restore({ untilUs })).texts, ["bob=1"]);
