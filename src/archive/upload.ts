@@ -10,7 +10,6 @@ import {
   hasRemovedRecords,
   type RecordBlock,
 } from "../storage/record-block.ts";
-import { coveredCountOf } from "../topics/state/erasure-point.ts";
 import { firstRemoved, orderOf, supersededTo, withRange } from "./format/compacted-ranges.ts";
 import { damagedObject } from "./format/damaged-objects.ts";
 import {
@@ -28,7 +27,7 @@ import { emptyBlocks } from "./format/slices.ts";
 import { type ArchiveStore, isStoreFailure, unlessRefused } from "./stores/store.ts";
 import { readBackTopic } from "./verifying/read-back.ts";
 import type { Damage } from "./verifying/verify.ts";
-import { needsRenewal, withoutExpired } from "./writing/expiry.ts";
+import { needsRenewal, readAt, withoutExpired } from "./writing/expiry.ts";
 import { firstToMerge } from "./writing/merge-choice.ts";
 import { noRecords, type RepairLimits, repairParts } from "./writing/repair.ts";
 import { findReplaced, isSameRecord } from "./writing/replaced-records.ts";
@@ -208,6 +207,7 @@ export class Upload {
   readonly #withoutList: boolean;
   #doneOffsets = 0;
   #doneRecords = 0;
+  #compactedTo: number | undefined;
 
   /** @param retentionMs how long records stay in the archive that the topic has removed */
   constructor(
@@ -232,7 +232,7 @@ export class Upload {
   }
 
   /**
-   * Uploads all captured records without writing a head, so that other uploads can continue meanwhile.
+   * Uploads the captured records that have changed without writing a head, so that other uploads can continue meanwhile.
    * @returns what {@link beginRenewal} needs; undefined when tombstones were removed before they were read
    */
   async readAll(): Promise<Renewal | undefined> {
@@ -343,22 +343,16 @@ export class Upload {
     const offsets = nextOffset - first + this.#doneOffsets;
     const draft = new PartDraft();
     let { marksBefore, life, compacted } = records;
-    const { timeUs, state } = this.#captured;
     const isFirst = records.parts.length === 0;
-    let { read } = records;
-    if (isFirst) {
-      const { compactedTo, erasureId, keyErasure } = orderOf(state, nextOffset);
-      read = {
-        timeUs,
-        cleanOffset: compactedTo,
-        ...(erasureId !== undefined && { erasureId }),
-        ...(keyErasure.endOffset > 0 && { keysErasedOffset: coveredCountOf(keyErasure) }),
-      };
-    }
+    let read = isFirst ? readAt(this.#captured) : records.read;
+    const former = this.#formerPart(first, life);
+    const before = Math.min(former?.end ?? nextOffset, nextOffset);
+    // A merged part is larger than others.
+    const bytesMax = Math.max(PART_BYTES - BLOCK_BYTES_MAX, former?.bytes ?? 0);
     let end = first;
     let sparse: Uint8Array | undefined;
-    while (end < nextOffset && draft.bytes <= PART_BYTES - BLOCK_BYTES_MAX) {
-      const next = await this.#source.read(end, nextOffset);
+    while (end < before && draft.bytes <= bytesMax) {
+      const next = await this.#source.read(end, before);
       if (isFirst && draft.blocks.length === 0) marksBefore = next.marksBefore;
       if (next.marksBefore > Math.max(marksBefore, end)) return undefined;
       const { cleanOffset = Number.POSITIVE_INFINITY } = next;
@@ -367,7 +361,7 @@ export class Upload {
       if (hasRemovedRecords(next)) sparse ??= next.block;
       end = next.endOffset;
       for (const empty of emptyBlocks({ first: end, end: next.removedEnd ?? end })) {
-        if (draft.bytes > PART_BYTES - BLOCK_BYTES_MAX) break;
+        if (draft.bytes > bytesMax) break;
         await draft.add(empty);
         end = blockHeader(empty).endOffset;
       }
@@ -383,9 +377,25 @@ export class Upload {
       const rangeEnd = supersededTo(orderOf(now.state, now.nextOffset), removed);
       if (removed < rangeEnd) compacted = withRange(compacted, [removed, rangeEnd]);
     }
-    const part = await this.#archive.putPart(draft, { first, end });
-    this.uploadedBytes += part.bytes;
+    const isKept =
+      former?.first === first &&
+      former.end === end &&
+      (sparse === undefined || (await draft.digest()) === former.sha256);
+    const part = isKept ? former : await this.#archive.putPart(draft, { first, end });
+    if (!isKept) this.uploadedBytes += part.bytes;
     return { parts: [...records.parts, part], marksBefore, life, compacted, read };
+  }
+
+  /**
+   * The listed part that a renewal replaces from this offset on. The new part ends where that does, so an unchanged one
+   * need not be uploaded. The parts of a compacted topic all shrink, and are joined instead.
+   */
+  #formerPart(offset: number, life: number): ArchivedPart | undefined {
+    const { head, damage } = this.#archive;
+    if (head?.life !== life || damage !== undefined || (endOf(head) ?? 0) <= offset)
+      return undefined;
+    this.#compactedTo ??= orderOf(this.#captured.state, this.#captured.nextOffset).compactedTo;
+    return this.#compactedTo > 0 ? undefined : head.parts.find(({ end }) => end > offset);
   }
 }
 

@@ -1,6 +1,10 @@
 import { MalformedBytesError } from "../../base/bytes.ts";
 import type { RecordBlock } from "../../storage/record-block.ts";
-import { erasesKeys, type KeyErasure, NO_KEY_ERASURE } from "../../topics/state/erasure-point.ts";
+import {
+  type KeyErasure,
+  NO_KEY_ERASURE,
+  waitingRangeOf,
+} from "../../topics/state/erasure-point.ts";
 import { PartitionState } from "../../topics/state/partition-state.ts";
 
 /**
@@ -49,16 +53,16 @@ interface RecordOrder {
   readonly compactedTo: number;
   /** The topic was restored with gaps below `gapEnd`. Any restored record, up to `end`, may have superseded those. */
   readonly inherited?: { readonly gapEnd: number; readonly end: number };
-  /** Tombstones below this offset are removed. Undefined: the state cannot be read. */
+  /** Tombstones below this offset may be removed. Undefined: the state cannot be read. */
   readonly marksBefore: number | undefined;
   /** Identifies the last erasure of copies of delayed records. Absent if there was none. */
   readonly erasureId?: number;
-  /** Unlike compaction, it leaves the other keys their histories, and it removes no tombstone that is the last of its key. */
+  /** Unlike compaction, it leaves the other keys their histories. */
   readonly keyErasure: KeyErasure;
   /** The offset after the last copy of a delayed record. */
   readonly copiesEnd: number;
-  /** See `erasesKeys`. */
-  readonly isErasingKeys: boolean;
+  /** No tombstone below this offset has yet to erase its key. */
+  readonly erasedEnd: number;
   /** Offsets at which append times were set back. Between them they never fall. */
   readonly timeResets: readonly number[];
   /** The topic was restored: its records may be older than the topic itself. */
@@ -77,19 +81,11 @@ export function supersededTo(order: RecordOrder, removed: number): number {
 /** Assumes the worst for a state that only a newer version can read, so that its topic can still be backed up. */
 export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
   try {
-    const {
-      compaction,
-      delays,
-      timeResets,
-      restore,
-      settings,
-      erasure,
-      keyErasure,
-      deletionsEnd,
-      restoredEndMax,
-      lastAppendTimeUs = 0,
-    } = PartitionState.decode(state);
-    const { endOffset: compactedTo, marksBefore } = compaction;
+    const decoded = PartitionState.decode(state);
+    const { compaction, delays, timeResets, restore, erasure, keyErasure } = decoded;
+    const { restoredEndMax, lastAppendTimeUs = 0 } = decoded;
+    const compactedTo = compaction.endOffset;
+    const marksBefore = Math.max(compaction.marksBefore, decoded.tombstoneRemoval.removed.mark);
     const isRestored = restore !== undefined;
     const erased = erasure.id > 0 && { erasureId: erasure.id };
     return {
@@ -99,7 +95,7 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
       marksBefore,
       keyErasure,
       copiesEnd: delays.copies.end,
-      isErasingKeys: erasesKeys({ settings, deletionsEnd, keyErasure }),
+      erasedEnd: Math.min(keyErasure.endOffset, waitingRangeOf(decoded)?.from ?? nextOffset),
       timeResets,
       isRestored,
       lastAppendTimeUs,
@@ -111,7 +107,7 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
       compactedTo: nextOffset,
       keyErasure: NO_KEY_ERASURE,
       copiesEnd: nextOffset,
-      isErasingKeys: false,
+      erasedEnd: 0,
       timeResets: [],
       isRestored: true,
       ...unknown,

@@ -101,7 +101,7 @@ export interface ArchivedRecords {
 }
 
 /** Decides when records are read again, so that those which the topic has compacted or erased since can expire. */
-interface RecordsRead {
+export interface RecordsRead {
   /** When the upload of the first part was captured. */
   readonly timeUs: number;
   /** No part has a record that one below this offset supersedes. */
@@ -110,6 +110,9 @@ interface RecordsRead {
   readonly erasureId?: number | undefined;
   /** No part has a record of an erasure with this `coveredCountOf`. Absent if the topic had erased no key. */
   readonly keysErasedOffset?: number;
+  /** See `RecordOrder.erasedEnd` and `unmarkedEndOf`. They are also absent if a version before 0.23.0 began to read. */
+  readonly erasedEnd?: number;
+  readonly unmarkedEnd?: number;
 }
 
 /** The complete description of a topic's archive. */

@@ -7,6 +7,7 @@ export class PartDraft {
   /** The size of the blocks. */
   bytes = 0;
   readonly #hash = new SteppedHash();
+  #digest: Promise<string> | undefined;
 
   async add(block: Uint8Array): Promise<void> {
     // The first piece is the header of the part.
@@ -16,8 +17,9 @@ export class PartDraft {
     for (const piece of pieces) await this.#hash.add(piece);
   }
 
-  /** The hash of the part. Call it once. */
+  /** The hash of the part. No block may be added afterwards. */
   digest(): Promise<string> {
-    return this.blocks.length === 0 ? hashInSteps(encodePart([])) : this.#hash.digest();
+    this.#digest ??= this.blocks.length === 0 ? hashInSteps(encodePart([])) : this.#hash.digest();
+    return this.#digest;
   }
 }

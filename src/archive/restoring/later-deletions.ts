@@ -121,7 +121,7 @@ export class LaterDeletions {
     try {
       for await (const tombstones of laterTombstones(this.#search))
         for (const { bytes, key, endOffset } of tombstones) {
-          keys.set(bytes, key, endOffset);
+          if (keys.get(bytes, key) < endOffset) keys.set(bytes, key, endOffset);
           isEmpty = keys.isFull;
           if (!isEmpty) continue;
           yield keys;

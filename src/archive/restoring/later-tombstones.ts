@@ -9,6 +9,7 @@ import { decodePartitionData } from "../../topics/state/partition-data.ts";
 import type { ArchivedState } from "../format/heads.ts";
 import type { PartitionArchive } from "../format/partition-archive.ts";
 import { readSlices, type SlicedBlock } from "../format/slices.ts";
+import { missedTombstones } from "./missed-tombstones.ts";
 import type { RestorePlan } from "./restore-plan.ts";
 
 export interface LaterTombstone {
@@ -26,9 +27,11 @@ export interface TombstoneSearch {
   readonly openSuccessors?: (() => Promise<readonly PartitionArchive[]>) | undefined;
   /** If it is given, it is told of damage, and the search continues behind that. */
   readonly onDamage: ((damage: ProglogError) => void) | undefined;
+  /** Is told if compaction may have removed erasing tombstones that no backup has read. */
+  readonly onMissed: () => void;
 }
 
-/** Yields the tombstones of one block at a time, oldest first. @throws ARCHIVE_DAMAGED, and what the store throws */
+/** Yields the tombstones of one block at a time. @throws ARCHIVE_DAMAGED, and what the store throws */
 export async function* laterTombstones(search: TombstoneSearch): AsyncGenerator<LaterTombstone[]> {
   yield* tombstonesIn(search, false);
   for (const archive of (await search.openSuccessors?.()) ?? [])
@@ -48,6 +51,10 @@ async function* tombstonesIn(
     // After a topic has lost its end or was restored, other records have those offsets, and only their times show that they are later.
     const isOwn = !isSuccessor && life === ownLife;
     const from = isOwn ? Math.min(endOffset, omitted?.nextFrom(0) ?? endOffset) : 0;
+    for await (const missed of missedTombstones(search, life, end))
+      yield missed.map(({ timeUs, ...one }) =>
+        isOwn || timeUs <= untilUs ? one : { ...one, endOffset },
+      );
     const to = life === head.life ? end : Number.POSITIVE_INFINITY;
     for await (const { block, first, end: last } of readLife(search, life, from, to)) {
       const { bytes, starts, ends, offsets, appendTimesUs, count } = block;

@@ -125,10 +125,11 @@ export class RecordTransfer {
     this.#notes = [...planned.plan.notes];
     this.#meter = new SliceMeter(planned.plan.slices);
     if (options.undoesDeletions) return;
-    const noteDamage = ({ metadata }: ProglogError) => {
-      const note = `may have records of keys that were deleted later, because "${metadata["key"]}" is corrupt`;
+    const noteDoubt = (why: string) => {
+      const note = `may have records of keys that were deleted later, because ${why}`;
       if (!this.#notes.includes(note)) this.#notes.push(note);
     };
+    const noteDamage = ({ metadata }: ProglogError) => noteDoubt(`"${metadata["key"]}" is corrupt`);
     const { untilUs, mayBeInexact, deletionLimits } = options;
     const openSuccessors = async () =>
       (await options.openSuccessors?.(planned.archive.topicId)) ?? [];
@@ -137,6 +138,7 @@ export class RecordTransfer {
       untilUs,
       openSuccessors,
       onDamage: mayBeInexact ? noteDamage : undefined,
+      onMissed: () => noteDoubt("compaction removed tombstones before a backup read them"),
     };
     const read = (from: number, to: number) => this.#readPlanned(from, to);
     this.#deletions = new LaterDeletions(search, read, deletionLimits);

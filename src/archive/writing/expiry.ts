@@ -6,13 +6,25 @@ import {
   decodeBlock,
   sliceBlock,
 } from "../../storage/record-block.ts";
-import { coveredCountOf } from "../../topics/state/erasure-point.ts";
+import {
+  coveredCountOf,
+  type KeyErasure,
+  unmarkedEndOf,
+} from "../../topics/state/erasure-point.ts";
 import { orderOf } from "../format/compacted-ranges.ts";
-import type { ArchivedPart, ArchiveHead } from "../format/heads.ts";
+import { unlessDamaged } from "../format/damaged-objects.ts";
+import type { ArchivedPart, ArchiveHead, RecordsRead } from "../format/heads.ts";
 import type { PartitionArchive } from "../format/partition-archive.ts";
+import { NEW_ARCHIVE_RETENTION_MS } from "./retention.ts";
 
 /** Expiry rewrites objects, so it proceeds in this many steps per retention at most. */
 const STEPS_MAX = 8;
+
+/**
+ * Erasures share a renewal for this part of the default retention, or of a shorter one. With it, their records leave
+ * a continuous archive within 10 days, and nightly backups within 14.
+ */
+const ERASURE_SHARES = { continuous: 1 / 5, backup: 1 / 3 };
 
 /** The shortest time between two trims or two renewals that the archive records. */
 function stepUs(retentionMs: number): number {
@@ -50,9 +62,15 @@ export async function withoutExpired(
   if (isTrimmed && (last === undefined || timeUs - last.timeUs >= pauseUs)) {
     trims.push({ offset: startOffset, timeUs });
   }
-  const earlier = head.earlier.filter((records) => {
-    return Math.min(records.replacedUs ?? records.timeUs, storeUs) > oldestUs;
-  });
+  const earlier: ArchiveHead["earlier"][number][] = [];
+  for (const records of head.earlier) {
+    if (Math.min(records.replacedUs ?? records.timeUs, storeUs) <= oldestUs) continue;
+    // Otherwise a renewal would keep trimmed records for another retention.
+    const isCut = expired !== undefined && (records.life ?? 0) === head.life;
+    const whole = isCut && (await unlessDamaged(archive.partsOf(records, () => 0)));
+    const rest = whole && (await partsFrom(archive, whole.parts, expiredBefore));
+    earlier.push(rest ? await archive.withParts(records, rest) : records);
+  }
   const isKept = head.orphans !== undefined && Math.min(head.orphans.foundUs, storeUs) > oldestUs;
   return { ...head, parts, trims, earlier, orphans: isKept ? head.orphans : undefined };
 }
@@ -81,22 +99,38 @@ async function partsFrom(
   return kept.with(0, await archive.putPart(blocks, { first: offset, end: part.end }));
 }
 
-/** True when the listed parts of a topic that is compacted, or erases keys, may have records that it no longer has. */
-function needsRereading({ state, parts, marksBefore, read }: ArchiveHead): boolean {
-  const [first] = parts;
-  if (state === undefined || first === undefined) return false;
+/** What a head remembers of the topic when its records begin to be read. */
+export function readAt({ state, nextOffset, timeUs }: CapturedPartition): RecordsRead {
+  const { compactedTo, erasureId, keyErasure, erasedEnd } = orderOf(state, nextOffset);
+  return {
+    timeUs,
+    cleanOffset: compactedTo,
+    ...(erasureId !== undefined && { erasureId }),
+    ...(keyErasure.endOffset > 0 && {
+      keysErasedOffset: coveredCountOf(keyErasure),
+      erasedEnd,
+      unmarkedEnd: unmarkedEndOf(keyErasure),
+    }),
+  };
+}
+
+export function hasErasedSince(read: RecordsRead | undefined, point: KeyErasure): boolean {
+  if (point.isRepeated && unmarkedEndOf(point) !== read?.unmarkedEnd) return true;
+  return coveredCountOf(point) > (read?.keysErasedOffset ?? 0);
+}
+
+/** Why the listed parts may have records after the topic's first offset that it no longer has. */
+function findRemoval(head: ArchiveHead): "compaction" | "erasure" | undefined {
+  const { state, parts, marksBefore, read } = head;
+  if (state === undefined || parts.length === 0) return undefined;
   const order = orderOf(state.bytes, state.nextOffset);
-  // Trimmed records count too: a later renewal would keep them for a whole retention from then on.
-  const isTrimmed = first.first < state.startOffset;
-  const { endOffset: erasedOffset, isRepeated } = order.keyErasure;
-  if (isRepeated || coveredCountOf(order.keyErasure) > (read?.keysErasedOffset ?? 0)) return true;
-  if (erasedOffset > 0 && order.isErasingKeys && isTrimmed) return true;
   // A state of a newer release does not show whether the topic is compacted at all.
-  if (order.compactedTo === 0 || order.marksBefore === undefined) return false;
-  if (order.erasureId !== read?.erasureId) return true;
-  return (
-    isTrimmed || order.compactedTo > (read?.cleanOffset ?? 0) || order.marksBefore > marksBefore
-  );
+  if (order.marksBefore === undefined) return undefined;
+  const lacksTombstones = order.marksBefore > marksBefore;
+  const isCompacted = order.compactedTo > (read?.cleanOffset ?? 0) || lacksTombstones;
+  if (order.compactedTo > 0 && (isCompacted || order.erasureId !== read?.erasureId))
+    return "compaction";
+  return lacksTombstones || hasErasedSince(read, order.keyErasure) ? "erasure" : undefined;
 }
 
 /**
@@ -104,25 +138,33 @@ function needsRereading({ state, parts, marksBefore, read }: ArchiveHead): boole
  * a restore would deliver it if a trim has removed only the tombstone.
  */
 function mayReviveCopies({ state, read }: ArchiveHead): boolean {
-  const readOffset = read?.keysErasedOffset ?? 0;
+  const readOffset = read?.erasedEnd ?? read?.keysErasedOffset ?? 0;
   if (state === undefined || state.startOffset <= readOffset) return false;
   const { keyErasure, copiesEnd } = orderOf(state.bytes, state.nextOffset);
   // The outline of a large state omits the copies.
   const end = Math.min(keyErasure.recordsEnd, state.large === undefined ? copiesEnd : Infinity);
-  return coveredCountOf(keyErasure) > readOffset && end > state.startOffset;
+  return hasErasedSince(read, keyErasure) && end > state.startOffset;
 }
 
 /** True when all records should be read again, so that those which were compacted or erased can expire. */
-export function needsRenewal({ head, heads }: PartitionArchive, retentionMs: number): boolean {
+export function needsRenewal(
+  { head, heads }: PartitionArchive,
+  retentionMs: number,
+  writer: keyof typeof ERASURE_SHARES = "backup",
+): boolean {
   if (head?.state === undefined || head.renewal !== undefined) return false;
   if (mayReviveCopies(head)) return true;
-  const readUs = Math.min(head.read?.timeUs ?? 0, heads.storeMs * 1_000);
-  return head.state.timeUs - readUs > stepUs(retentionMs) && needsRereading(head);
+  const ageUs = head.state.timeUs - Math.min(head.read?.timeUs ?? 0, heads.storeMs * 1_000);
+  if (ageUs <= stepUs(retentionMs)) return false;
+  const waitMs = Math.min(retentionMs, NEW_ARCHIVE_RETENTION_MS) * ERASURE_SHARES[writer];
+  const removal = findRemoval(head);
+  return removal === "compaction" || (removal === "erasure" && ageUs > waitMs * 1_000);
 }
 
 /** True when the head lists records that its topic has removed: only later uploads expire them. */
 export function awaitsExpiry(head: ArchiveHead): boolean {
   const { parts, state, earlier, orphans } = head;
   const isTrimmed = parts.some(({ first }) => first < (state?.startOffset ?? 0));
-  return isTrimmed || earlier.length > 0 || orphans !== undefined || needsRereading(head);
+  if (isTrimmed || earlier.length > 0 || orphans !== undefined) return true;
+  return findRemoval(head) !== undefined;
 }

@@ -22,7 +22,6 @@ import {
   hasRemovedRecords,
   isCompressedBlock,
 } from "../../storage/record-block.ts";
-import { coveredCountOf } from "../../topics/state/erasure-point.ts";
 import {
   type CompactedRange,
   firstRemoved,
@@ -38,6 +37,7 @@ import {
 } from "../format/heads.ts";
 import type { PartitionArchive } from "../format/partition-archive.ts";
 import type { PartitionSource } from "../format/partition-source.ts";
+import { hasErasedSince } from "./expiry.ts";
 import { salvage } from "./salvage.ts";
 
 /** Attempts to write the head while other writers change it. */
@@ -162,15 +162,12 @@ class Rebuilding {
     // After the blocks were read: compaction may have advanced meanwhile.
     const { state, nextOffset } = await this.#source.capture();
     const { compactedTo, keyErasure } = orderOf(state, nextOffset);
-    const { cleanOffset = 0, keysErasedOffset = 0 } = this.#archive.head?.read ?? {};
+    const { read } = this.#archive.head ?? {};
     const rangeEnd = Math.max(compactedTo, keyErasure.endOffset);
     const isSuperseded = this.#firstRemoved < rangeEnd;
     patch.compacted = [this.#firstRemoved, isSuperseded ? rangeEnd : this.#firstRemoved];
     patch.isLossy ||=
-      !isSuperseded ||
-      compactedTo > cleanOffset ||
-      coveredCountOf(keyErasure) > keysErasedOffset ||
-      keyErasure.isRepeated === true;
+      !isSuperseded || compactedTo > (read?.cleanOffset ?? 0) || hasErasedSince(read, keyErasure);
     return patch;
   }
 

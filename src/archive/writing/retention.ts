@@ -9,7 +9,7 @@ import { archivedClusters, archivedTopicIds } from "../format/archived-topics.ts
 import { padded } from "../format/heads.ts";
 import { type ArchiveStore, isStoreFailure, unlessRefused } from "../stores/store.ts";
 
-const NEW_ARCHIVE_RETENTION_MS = 7 * DAY_MS;
+export const NEW_ARCHIVE_RETENTION_MS = 7 * DAY_MS;
 
 /** Nothing expires under this retention. */
 export const RETENTION_MS_MAX = 100_000 * DAY_MS;

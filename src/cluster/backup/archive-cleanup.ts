@@ -74,7 +74,7 @@ export class ArchiveCleanup {
       // Only a new head expires records and advances the store's clock, so a quiet topic needs one too.
       led.isDue ||= isWaiting;
       led.isTidy = !isWaiting && led.savedMs === savedMs;
-      if (!needsRenewal(archive, retentionMs))
+      if (!needsRenewal(archive, retentionMs, "continuous"))
         return session.failures.remove("renew", open.entry.id);
       led.renewal = "reading";
       void this.#renewals.run(() => session.attempt("renew", open, () => this.#renew(led)));

@@ -314,7 +314,8 @@ export async function readBlock(
   const abortedCount = state?.transactions.aborted.countBetween(firstOffset, endOffset) ?? 0;
   const isRemoved = run.count === 0 && abortedCount === 0 && endOffset < before;
   const removedEnd = isRemoved ? await findRemovedEnd(topic, endOffset, before) : undefined;
-  const { marksBefore } = topic.marks;
+  // It must also rise if a removal only adds tombstones that an earlier one has passed over.
+  const marksBefore = Math.max(topic.marks.marksBefore, topic.marks.cleanOffsetMin ?? 0);
   return { block, endOffset, marksBefore, cleanOffset, abortedCount, removedEnd };
 }
 
