@@ -37,6 +37,7 @@ runByName("bench", {
   "key-tails": ["node bench/rpc/keys.ts", "Tails of keys, and keys with many records"],
   "compressed-keys": ["node bench/kafka/keys.ts", "Reads by key from a compressed topic"],
   compaction: ["node bench/compaction.ts", "Compaction"],
+  erasure: ["node bench/erasure.ts", "The bytes that erasures and expired keys cost"],
   security: ["node bench/rpc/security.ts", "The cost of access control"],
   traces: ["node bench/rpc/traces.ts", "The cost of tracing"],
   fairness: ["node bench/rpc/fairness.ts", "Isolation from a client that floods the server"],

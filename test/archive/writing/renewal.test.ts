@@ -27,7 +27,7 @@ async function begin(t: TestContext, settings: TopicSettings = {}) {
     return rangesOf(archive.head?.parts.filter((part) => !known.has(archive.keyOf(part))));
   };
   const has = (text: string) =>
-    store.objects.values().some((bytes) => Buffer.from(bytes).includes(text));
+    [...store.objects.values()].some((bytes) => Buffer.from(bytes).includes(text));
   return { ...tools, append, backUpAfter, has };
 }
 
