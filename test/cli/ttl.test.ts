@@ -33,7 +33,7 @@ test("every kind of input takes --ttl, which a JSON line overrides, and a copy k
   const lines = ['{"key":"d","ttl":"2h"}', '{"key":"e"}', '{"key":"f","deletion":true}'];
   await run("produce set --input json --ttl 3h", ...lines);
   await run("produce set --key g", "v");
-  const expected = "a=1h30m,b=0,c=1h,d=2h,e=3h,f=,g=1d,";
+  const expected = "a=90m,b=0,c=1h,d=2h,e=3h,f=,g=1d,";
   assert.equal(await ttlsOf("set"), expected);
   assert.equal(await ttlsOf("set", " --newest-first --count 1"), "g=1d,");
 

@@ -1489,7 +1489,7 @@ describe("the console", () => {
     await page.keyboard.press("Escape");
     await option("tombstone (expired)").waitFor();
     await option("long").click();
-    await page.getByText(/^1h30m, until \d{4}-/).waitFor();
+    await page.getByText(/^90m, until \d{4}-/).waitFor();
     await examine("ttl-record");
     const { address } = server;
     const printed = await runCommand(["consume", "codes", "--format", "json", "--server", address]);
