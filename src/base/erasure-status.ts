@@ -12,6 +12,7 @@ interface Erasure {
   readonly dueTimeUnixUs?: bigint | undefined;
   readonly rewritingServers: readonly string[];
   readonly unfinishedJobs: readonly Job[];
+  readonly keepsTombstones?: boolean;
 }
 
 /** `UnfinishedJob` of the API. */
@@ -71,7 +72,10 @@ export function describeErasure(
       `erased records may remain in the files of ${noun} ${printNames(servers.map((name) => ({ name })))}`,
     unknownCount > 0 && `unknown${where}, because no leader has reported it`,
   ].filter((clause) => clause !== false);
-  return clauses.length === 0 ? ["nothing is waiting"] : clauses;
+  if (clauses.length === 0) clauses.push("nothing is waiting");
+  if (known.some(({ keepsTombstones }) => keepsTombstones))
+    clauses.push("tombstones stay until an update sets tombstone-retention");
+  return clauses;
 }
 
 function describeWait(

@@ -25,6 +25,7 @@ export const FEATURES = {
   deleteAction: [26, "Erasing needs the action `delete`."],
   keptTombstones: [26, "A Kafka producer's batch with null values stays compressed."],
   wholeTopics: [26, "A request that names a partitioned topic covers all of its partitions."],
+  removedTombstones: [26, "In new topics, a tombstone leaves after it has erased its key."],
   keyExpiry: [26, "A key can expire."],
   deletionCause: [26, "`DeleteKeys` begins the erasure of its keys at once."],
   overwriting: [26, "An erasure overwrites records in place."],

@@ -202,6 +202,8 @@ export interface KeyErasureStatus {
   readonly waitingFor: "nothing" | "index" | "due-time" | "transaction" | "archive" | "job";
   readonly dueTimeUs: number | undefined;
   readonly rewritingNodeIds: readonly string[];
+  /** The topic is too old for `tombstone-retention` to apply without compaction. */
+  readonly keepsTombstones?: true;
   /** The first jobs for which tombstones wait. */
   readonly jobs: readonly NamedJob[];
 }

@@ -20,7 +20,10 @@ import {
   topicNotFound,
   topicRestoring,
 } from "../topics/definitions/errors.ts";
-import { INITIAL_TOPIC_SETTINGS } from "../topics/definitions/initial-settings.ts";
+import {
+  INITIAL_TOPIC_SETTINGS,
+  removingTombstones,
+} from "../topics/definitions/initial-settings.ts";
 import { kafkaConfigsOf } from "../topics/definitions/kafka-configs.ts";
 import { checkKnownTopicName, checkTopicName } from "../topics/definitions/names.ts";
 import {
@@ -32,6 +35,7 @@ import {
 import type { PartitionHandle } from "../topics/partition-handle.ts";
 import { partitionOf, withLayout } from "../topics/records/partitioning.ts";
 import type { Waiting } from "../topics/records/reads.ts";
+import { needLevelOfSettings } from "../topics/state/levels.ts";
 import type {
   DeletedTopic,
   Growth,
@@ -87,7 +91,8 @@ export class TopicRegistry implements Topics {
   }
 
   async create(name: string, settings: TopicSettings): Promise<TopicInfo> {
-    return await this.#create(name, settings, "", INITIAL_TOPIC_SETTINGS);
+    const initial = removingTombstones(INITIAL_TOPIC_SETTINGS, this.#node.hasLevel);
+    return await this.#create(name, settings, "", initial);
   }
 
   /** @param restoreSource creates the partitions of a partitioned topic unavailable, for the restore that it identifies */
@@ -102,6 +107,7 @@ export class TopicRegistry implements Topics {
     const given = { ...initial, ...TOPIC_SETTING_TABLE.check(settings) };
     if (given.keyTtlMs !== undefined)
       needLevel(this.#node.hasLevel, LEVELS.keyExpiry, "set key-ttl");
+    needLevelOfSettings(this.#node.hasLevel, given);
     const isPartitioned = (given.partitions ?? 1) > 1;
     const checked = isPartitioned ? given : TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS);
     const entries = await this.#createEntries(name, checked, restoreSource);
@@ -133,7 +139,9 @@ export class TopicRegistry implements Topics {
     cleared: readonly StoredSettingName[],
   ): Promise<TopicInfo> {
     const handle = this.#handle(name);
-    const given = TOPIC_SETTING_TABLE.check(changes);
+    let given = TOPIC_SETTING_TABLE.check(changes);
+    if (given.deletionRetentionMs !== undefined)
+      given = removingTombstones(given, this.#node.hasLevel);
     refuseRepartitioning(handle.info, given, cleared);
     const checked = TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS);
     const reset = cleared.filter((setting) => !FIXED_SETTINGS.some((fixed) => fixed === setting));

@@ -91,7 +91,10 @@ export async function openOutbox(log: Log, options: OutboxOptions = {}): Promise
 
 /** What is saved for a reader that has got this record: its position, and the record's append time. */
 function positionsOf(name: string, record: LogRecord): [string, number | string][] {
-  const position = record.partition === undefined ? record.offset + 1 : (record.cursor as string);
+  const cursor = record.cursor as string;
+  // Only a cursor has the clean offset, which a reader needs to continue among removed tombstones.
+  const position =
+    record.partition !== undefined || /_[^0]/.test(cursor) ? cursor : record.offset + 1;
   return [
     [name, position],
     [`@${name}`, record.time.getTime()],

@@ -314,6 +314,7 @@ function partsOf(checkpoint: Checkpoint): Uint8Array[] {
   const keysErasedOffset = compacted?.keysErasedOffset;
   if (version >= VERSION_OVERWRITTEN) FLAG.write(writer, keysErasedOffset !== undefined);
   if (keysErasedOffset !== undefined) writer.varint(keysErasedOffset);
+  if (version >= VERSION_OVERWRITTEN) writer.varint(compacted?.tombstonesMark ?? 0);
   const { state } = checkpoint;
   const head = writer.varint(state.length).bytes;
   // A checkpoint that is too large to be read must not replace the one before.
@@ -326,6 +327,7 @@ function partsOf(checkpoint: Checkpoint): Uint8Array[] {
 /** The oldest version that can describe the extent. */
 function versionOf({ compacted, segments }: LogExtent): number {
   if (segments.some(({ deadBytes }) => deadBytes)) return VERSION_OVERWRITTEN;
+  if (compacted?.tombstonesMark !== undefined) return VERSION_OVERWRITTEN;
   if (compacted?.keysErasedOffset !== undefined) return VERSION_KEYS_ERASED;
   if (segments.some(({ batches }) => batches !== undefined)) return VERSION_BATCHES;
   if (compacted?.erasureId !== undefined) return VERSION_ERASED;
@@ -375,10 +377,13 @@ function decodeFields(reader: ByteReader, version: number): Checkpoint {
   const erasureId = version >= VERSION_ERASED ? reader.varint() : NO_ERASURE;
   const hasErasedKeys =
     version >= VERSION_OVERWRITTEN ? FLAG.read(reader) : version >= VERSION_KEYS_ERASED;
+  const keysErasedOffset = hasErasedKeys ? reader.varint() : undefined;
+  const tombstonesMark = version >= VERSION_OVERWRITTEN ? reader.varint() : 0;
   const compacted = progress && {
     ...progress,
     ...(erasureId !== NO_ERASURE && { erasureId }),
-    ...(hasErasedKeys && { keysErasedOffset: reader.varint() }),
+    ...(keysErasedOffset !== undefined && { keysErasedOffset }),
+    ...(tombstonesMark > 0 && { tombstonesMark }),
   };
   const state = BYTES.read(reader);
   if (reader.remaining > 0) throw new MalformedBytesError("The checkpoint has trailing bytes");

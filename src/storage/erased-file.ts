@@ -14,12 +14,19 @@ export type ErasedOffsets = {
   readonly markedFrom?: number | undefined;
   readonly deferredFrom?: number | undefined;
   readonly repeatedCount?: number | undefined;
+  /** Tombstones below this offset have been removed without compaction. */
+  readonly tombstonesBefore?: number | undefined;
   readonly postponed?: readonly number[] | undefined;
   /** The end of the topic's compaction; 0 if it was never compacted. */
   readonly compactedTo: number;
 };
 
-const OPTIONAL_FIELDS = ["markedFrom", "deferredFrom", "repeatedCount"] as const;
+const OPTIONAL_FIELDS = [
+  "markedFrom",
+  "deferredFrom",
+  "repeatedCount",
+  "tombstonesBefore",
+] as const;
 const FIELDS = ["endOffset", "recordsEnd", "postponed", "compactedTo", ...OPTIONAL_FIELDS] as const;
 
 /** Call it before the checkpoint with these offsets is written. @throws DISK_FULL, DISK_FAILED */

@@ -107,6 +107,8 @@ export interface CompactedExtent {
   readonly erasureId?: number;
   /** The files lack what the tombstones below this offset erase. It is 0 after a repair, and absent before the first erasure. */
   readonly keysErasedOffset?: number;
+  /** The files lack the tombstones of the `RemovalStep` with this mark. It is absent before the first one, and after a repair. */
+  readonly tombstonesMark?: number;
 }
 
 export const NOT_COMPACTED: CompactedExtent = {

@@ -536,8 +536,9 @@ export class Log {
     if (!repairing.mayReplace()) throw rewriteStopped();
     if (this.#segments.find(offset) === this.#segments.newest) this.roll();
     this.#compactAgain(await this.#replacer.repair(offset, repairing, this.#refuseReplacing));
-    if (repairing.hasErasedKeys)
-      this.compacted = { ...(this.compacted ?? NOT_COMPACTED), keysErasedOffset: 0 };
+    if (!repairing.hasErasedKeys) return;
+    const { tombstonesMark: _, ...done } = this.compacted ?? NOT_COMPACTED;
+    this.compacted = { ...done, keysErasedOffset: 0 };
   }
 
   readonly #refuseReplacing = (): void => {

@@ -10,6 +10,8 @@
  * A read of a single partition gives a cursor with one position and the ID of that partition.
  */
 import { PARTITION_COUNT_MAX } from "./partitions.js";
+/** The `cleanOffset` of a reader that keeps no records, and so cannot miss a deletion. Higher values belong to lists. */
+export const KEEPS_NOTHING = 2 ** 52 - 1;
 const RADIX = 36;
 const PAIR = /^([0-9a-z]{1,11})(?:_([0-9a-z]{1,11}))?$/;
 export function formatCursor({ topicId, positions, timeUs, includesOpen }) {

@@ -81,7 +81,9 @@ export async function openOutbox(log, options = {}) {
 }
 /** What is saved for a reader that has got this record: its position, and the record's append time. */
 function positionsOf(name, record) {
-    const position = record.partition === undefined ? record.offset + 1 : record.cursor;
+    const cursor = record.cursor;
+    // Only a cursor has the clean offset, which a reader needs to continue among removed tombstones.
+    const position = record.partition !== undefined || /_[^0]/.test(cursor) ? cursor : record.offset + 1;
     return [
         [name, position],
         [`@${name}`, record.time.getTime()],

@@ -35,7 +35,10 @@ import { CATALOGUE_PARTITION_ID, CATALOGUE_REPLICA_ID } from "../../metadata/cat
 import { planTopic } from "../../metadata/placement.ts";
 import { isSameRetention } from "../../metadata/retention-defaults.ts";
 import { STORED_LEVELS } from "../../metadata/stored-levels.ts";
-import { INITIAL_TOPIC_SETTINGS } from "../../topics/definitions/initial-settings.ts";
+import {
+  INITIAL_TOPIC_SETTINGS,
+  removingTombstones,
+} from "../../topics/definitions/initial-settings.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { ReplicaHealth } from "../maintenance/replica-health.ts";
@@ -307,7 +310,7 @@ export class ControlLoop {
     const { replicationFactor } = this.#node.settings.topicDefaults;
     const places = planTopic(layout, replicationFactor);
     const topicCountMax = Number.MAX_SAFE_INTEGER;
-    const settings = INITIAL_TOPIC_SETTINGS;
+    const settings = removingTombstones(INITIAL_TOPIC_SETTINGS, this.#node.hasLevel);
     const topic = { name: DEFAULT_TOPIC_NAME, topicCountMax, settings, places };
     try {
       const outcome = await this.#node.catalogue.propose({ kind: "create", ...topic });

@@ -320,6 +320,8 @@ export class KeyErasurePlanner {
     const jobs: NamedJob[] = [];
     for (const job of holders.slice(0, NAMED_JOBS_MAX)) jobs.push(await this.nameOf(replica, job));
     const cause = jobs.length > 0 ? "job" : this.#causeOf(replica, first, dueTimeUs);
+    const { compaction, removesTombstones } = state.settings;
+    const keepsTombstones = compaction !== 1 && removesTombstones === undefined;
     return {
       erasedOffset: state.keyErasure.endOffset,
       waitingCount: found === UNKNOWN ? undefined : Math.min(found.length, COUNTED_TOMBSTONES_MAX),
@@ -327,6 +329,7 @@ export class KeyErasurePlanner {
       dueTimeUs,
       rewritingNodeIds,
       jobs,
+      ...(keepsTombstones && { keepsTombstones }),
     };
   }
 

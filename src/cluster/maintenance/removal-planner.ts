@@ -11,7 +11,7 @@
  * | 6 | `storage/segment-rewrite.ts` | The records that remain are written to a new segment. |
  * | 7 | `../replicas/checkpointer.ts` | A checkpoint names the new files. Only then are the old files deleted. |
  *
- * The erasure of deleted keys shares these rounds and workers: see `topics/state/erasure-point.ts`.
+ * The erasure of deleted keys shares these rounds and workers: see `topics/state/erasure-point.ts` and `tombstone-removal.ts` beside it.
  *
  * Compression needs no decision of the leader, and consists of steps 6 and 7.
  *
@@ -30,6 +30,7 @@ import type { KeyErasurePlanner } from "./key-erasure.ts";
 import type { OverdueMaintenance } from "./overdue.ts";
 import type { RemovalFailures } from "./removal-failures.ts";
 import { ReplicaReports } from "./replica-reports.ts";
+import { TombstonePlanner } from "./tombstone-planner.ts";
 
 interface PlannerParts {
   readonly archiver: Archiver;
@@ -45,10 +46,12 @@ interface PlannerParts {
 export class RemovalPlanner {
   readonly #node: LocalNode;
   readonly #parts: PlannerParts;
+  readonly #tombstones: TombstonePlanner;
 
   constructor(node: LocalNode, parts: PlannerParts) {
     this.#node = node;
     this.#parts = parts;
+    this.#tombstones = new TombstonePlanner(node, parts.keyErasure, parts.stopping);
   }
 
   async planCompaction(): Promise<void> {
@@ -68,11 +71,12 @@ export class RemovalPlanner {
         await this.#planKeyErasure(replica, reports).catch((error) =>
           this.#parts.failures.report(replica, error),
         );
-      if (effectiveSettings.compaction === 0) continue;
-      if (replica.raft.isLeaderReady)
-        await this.#planTopic(replica, reports).catch((error) =>
-          this.#parts.failures.report(replica, error),
-        );
+      if (!replica.raft.isLeaderReady) continue;
+      const planning =
+        effectiveSettings.compaction === 0
+          ? this.#tombstones.plan(replica)
+          : this.#planTopic(replica, reports);
+      await planning.catch((error) => this.#parts.failures.report(replica, error));
     }
   }
 

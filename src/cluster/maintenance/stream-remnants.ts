@@ -27,7 +27,7 @@ export class StreamRemnants {
   readonly #replica: LocalReplica;
   readonly #streamsEnd: StreamRecordsEnd;
   /** The tombstones below this offset were looked at. */
-  #done: { readonly erasesAll: boolean; offset: number } | undefined;
+  #done: { readonly erasesAll: boolean; readonly removes: boolean; offset: number } | undefined;
 
   constructor(replica: LocalReplica) {
     this.#replica = replica;
@@ -44,8 +44,13 @@ export class StreamRemnants {
     if (!erasesKeys(state)) return true;
     const { before: end, markedFrom } = erasingRangeOf(state);
     const erasesAll = markedFrom === undefined;
-    if (this.#done?.erasesAll !== erasesAll)
-      this.#done = { erasesAll, offset: waitingRangeOf(state)?.from ?? state.stableOffset };
+    const removes = state.settings.removesTombstones !== undefined;
+    if (this.#done?.erasesAll !== erasesAll || this.#done.removes !== removes) {
+      // An earlier leader may have missed a state, which would count again when the tombstone of its stream has left.
+      const first = removes ? state.tombstoneRemoval.removed.before : state.stableOffset;
+      const offset = Math.min(first, waitingRangeOf(state)?.from ?? first);
+      this.#done = { erasesAll, removes, offset };
+    }
     const done = this.#done;
     const before = Math.min(state.stableOffset, end);
     if (done.offset >= before) return true;

@@ -51,6 +51,7 @@ import {
 import { restoredKeyErasure } from "../../topics/state/erasure-point.ts";
 import { ForgottenState } from "../../topics/state/forgotten.ts";
 import { type CommandOutcome, PartitionState } from "../../topics/state/partition-state.ts";
+import { removedBelow } from "../../topics/state/tombstone-removal.ts";
 import type { NodeContext } from "../context.ts";
 import { insist } from "../waiting.ts";
 import { Checkpointer } from "./checkpointer.ts";
@@ -521,6 +522,7 @@ async function withoutCheckpoint(context: NodeContext, entry: LocalEntry): Promi
     conflictFloor: nextOffset,
     compactedTo: Math.min(rebuilt.compactedEnd, erased?.compactedTo ?? nextOffset),
     ...(erased && {
+      tombstoneRemoval: removedBelow(erased, Math.min(erased.tombstonesBefore ?? 0, nextOffset)),
       // No other part of the state accounts for the gaps that compaction has not left.
       keyErasure: restoredKeyErasure(
         { ...erased, recordsEnd: Math.max(erased.recordsEnd, rebuilt.compactedEnd) },

@@ -1,4 +1,5 @@
 import { hasReason, ProglogError } from "../../base/errors.ts";
+import { LEVELS } from "../../base/features.ts";
 import { withDeadline } from "../../base/wait.ts";
 import type { Replica } from "../../raft/replica.ts";
 import { hasRecord } from "../../storage/frame.ts";
@@ -183,16 +184,21 @@ export class RepairSources {
     return withDeadline(this.#context.clock, deadline, (caller) => raft.readIndex(caller));
   }
 
-  /** Deleted keys are erased within the conflict window too. A gap there may be due to a tombstone that is not applied here. */
-  async #catchUpWithErasure({ nodeId }: Source, piece: StoredFrames): Promise<void> {
+  /** Deleted keys are erased within the conflict window too. A gap there may be due to an entry that is not applied here. */
+  async #catchUpWithErasure({ nodeId, replicaId }: Source, piece: StoredFrames): Promise<void> {
     const { machine, partitionId } = this.#partitionOf();
     const { keyErasure, conflictWindowStart } = machine.state;
     const end = Math.min(endOfFrames(piece), keyErasure.recordsEnd);
     if (end <= conflictWindowStart || piece.frames.every(hasRecord)) return;
     const peer = { nodeId, signal: this.#signal };
     const theirs = await callReplicas(this.#context.peers, peer, "keyErasure", partitionId);
-    if (theirs === undefined || theirs > machine.state.nextOffset)
-      await this.#catchUp(piece.firstOffset);
+    let isBehind = theirs === undefined || theirs > machine.state.nextOffset;
+    if (!isBehind && this.#context.hasLevel(LEVELS.removedTombstones)) {
+      const replica = { partitionId, replicaId };
+      const report = await callReplicas(this.#context.peers, peer, "tombstones", replica);
+      isBehind = (report?.removedMark ?? Infinity) > machine.state.tombstoneRemoval.removed.mark;
+    }
+    if (isBehind) await this.#catchUp(piece.firstOffset);
   }
 
   #absenceInError({ replicaId }: Source, range: OffsetRange, error: unknown): Absence | undefined {

@@ -285,5 +285,6 @@ function toKeyErasureMessage(status: KeyErasureStatus) {
     dueTimeUnixUs: dueTimeUs === undefined ? undefined : BigInt(dueTimeUs),
     rewritingServers: [...status.rewritingNodeIds],
     unfinishedJobs: [...status.jobs],
+    keepsTombstones: status.keepsTombstones ?? false,
   };
 }

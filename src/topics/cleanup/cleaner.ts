@@ -28,6 +28,7 @@ export class Cleaner {
   readonly #topic: StoredPartition;
   readonly #rules: readonly Rule[];
   readonly #mayReplace: () => boolean;
+  readonly #onRemoved: (offsets: ExactRanges) => void;
   /** The disk space that the last rewrite has asked for in vain. */
   #lackedBytes: number | undefined;
 
@@ -35,7 +36,13 @@ export class Cleaner {
    * @param rules each sees what the earlier ones remove
    * @param mayReplace false while the files may not change, since they are ahead of the state
    */
-  constructor(topic: StoredPartition, rules: readonly Rule[], mayReplace: () => boolean) {
+  constructor(
+    topic: StoredPartition,
+    rules: readonly Rule[],
+    mayReplace: () => boolean,
+    onRemoved: (offsets: ExactRanges) => void,
+  ) {
+    this.#onRemoved = onRemoved;
     this.#topic = topic;
     this.#rules = rules;
     this.#mayReplace = mayReplace;
@@ -114,6 +121,7 @@ export class Cleaner {
       visit = { ...visit, removed: unionOf(visit.removed, offsets) };
     }
     if (visit.compacts || visit.removed.rangeCount > 0) await this.#change(visit, pass);
+    this.#onRemoved(visit.removed);
     for (const [sweep, offsets] of found) await sweep.removed?.(offsets);
   }
 

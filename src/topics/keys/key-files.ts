@@ -97,6 +97,8 @@ export class StoredKeyFile implements Evictable {
   isOutdated = false;
   /** How often readers have looked for one of its records in vain. */
   missedCount = 0;
+  /** The removal of tombstones after which its dead entries were last counted. */
+  countedMark = 0;
   /** Its bytes, if they are not on the disk. */
   unsaved: Uint8Array | undefined;
   #opened: Promise<SortedRun> | undefined;

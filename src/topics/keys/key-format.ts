@@ -71,19 +71,25 @@ const LABEL = struct({
   compactionMark: INTEGER,
 });
 
-export type KeyLabel = Decoded<typeof LABEL>;
+/** These fields follow if the replica has removed tombstones. See `Basis`. */
+const RENEWAL = struct({ tombstonesMark: INTEGER, madeUs: INTEGER });
+
+export type KeyLabel = Decoded<typeof LABEL> & Partial<Decoded<typeof RENEWAL>>;
 
 /** @param walked undefined if the topic has no deadlines */
 export function writerOf(label: KeyLabel, walked?: WalkedDeadlines): RunWriter {
   const writer = new ByteWriter();
   LABEL.write(writer, label);
+  const { tombstonesMark = 0, madeUs } = label;
+  if (madeUs !== undefined) RENEWAL.write(writer, { tombstonesMark, madeUs });
   if (walked !== undefined) return new DeadlinePruner(label, writer.finish(), walked);
   return new RunWriter(label.first, writer.finish());
 }
 
 /** @throws DamagedRunError */
 export function labelOf(run: SortedRun, topicId: number): KeyLabel {
-  const label = LABEL.read(new ByteReader(run.label));
+  const reader = new ByteReader(run.label);
+  const label = { ...LABEL.read(reader), ...(reader.remaining > 0 && RENEWAL.read(reader)) };
   if (label.topicId !== topicId) throw new DamagedRunError("it belongs to another topic");
   return label;
 }

@@ -18,6 +18,8 @@ import type { PartitionReader } from "../reading/reader.ts";
 import type { RecordRun } from "../records/reads.ts";
 import { emptyRun } from "../records/runs.ts";
 import { erasesKeys } from "../state/erasure-point.ts";
+import type { ExactRanges } from "../transactions/ranges.ts";
+import { DeadEntries, isOld } from "./dead-entries.ts";
 import { KeyBuffer } from "./key-buffer.ts";
 import { type Extent, factsOf, type KeyFiles, type StoredKeyFile } from "./key-files.ts";
 import { type AddRecord, labelOf, writerOf } from "./key-format.ts";
@@ -89,6 +91,7 @@ interface Built {
 export class KeyIndex implements Parts {
   readonly waiters = new KeyWaiters();
   readonly removals: Removals;
+  readonly dead: DeadEntries;
   readonly unindexed = new UnindexedOffsets();
   readonly #search: KeySearch;
   readonly #options: KeyIndexOptions;
@@ -122,7 +125,8 @@ export class KeyIndex implements Parts {
     this.#files = options.files;
     this.#reader = options.reader;
     this.#state = options.state;
-    this.removals = new Removals(options.state, options.log);
+    this.removals = new Removals(options.state, options.log, options.clock);
+    this.dead = new DeadEntries(options.files.recordsOf(0));
     this.#search = new KeySearch(this, options.state, options.files.memory, options.clock);
     this.#newest = new NewestKeys(options.files.memory, {
       begin: (first) => this.#bufferOf(first, this.#rangeEndOf(first)),
@@ -265,11 +269,20 @@ export class KeyIndex implements Parts {
     const [files, { removals }] = [this.#files, this];
     const nowMs = this.#options.clock.monotonicMs();
     files.merge(removals);
+    const hasDead = ({ facts }: KeyBuffer) =>
+      removals.listsDeleted(facts) && this.dead.countIn(facts) > 0;
+    if (this.#newest.buffers().some(hasDead)) this.#forget();
     for (const file of files.visible()) {
       const { facts } = file;
       if (facts === undefined) continue;
       file.seenMs ??= nowMs;
       file.isOutdated ||= removals.listsForgotten(facts);
+      if (facts.listedCount > 0 && removals.listsDeleted(facts)) {
+        const isCounted = file.countedMark === removals.tombstonesMark;
+        file.countedMark = removals.tombstonesMark;
+        file.isOutdated ||=
+          isOld(facts, this.#options.clock.wallUs()) || (!isCounted && this.dead.areManyIn(facts));
+      }
       const keptMs = 1_000 * Math.floor(facts.listedCount / ENTRIES_PER_KEPT_SECOND);
       if (nowMs < file.seenMs + keptMs) continue;
       file.isOutdated ||= removals.listsCompacted(facts);
@@ -282,6 +295,11 @@ export class KeyIndex implements Parts {
       this.#newest.unreadBytes = Number.POSITIVE_INFINITY;
       await files.dropDamaged(file, new ObsoleteRunError("it lists removed records"));
     }
+  }
+
+  /** The cleaner has removed these records. Compaction has its own rule for key files. */
+  noteErased(removed: ExactRanges): void {
+    if (this.#state.settings.compaction !== 1 && this.isWanted) this.dead.add(removed, 1);
   }
 
   /** A reader has found none of these records. A file is made again when such searches have cost as much as that does. */
@@ -459,6 +477,7 @@ export class KeyIndex implements Parts {
   /** All records below `offset` are gone. */
   async freeBefore(offset: number): Promise<void> {
     this.unindexed.dropBefore(offset);
+    this.dead.forget({ first: 0, end: this.#files.firstOf(offset) });
     await this.#files.dropBefore(offset);
   }
 
@@ -554,6 +573,7 @@ export class KeyIndex implements Parts {
     const known = this.#currentAt(start);
     if (known !== undefined) return { end: known.end, isSaved: true };
     const buffer = this.#bufferOf(first, this.#gapAt(start).end);
+    this.dead.forget(buffer);
     // With pauses, it might never catch up with appends.
     const pacedEnd = state.nextOffset;
     const afterRead = async () => {
@@ -598,7 +618,10 @@ export class KeyIndex implements Parts {
         recordCount += await this.#readInto(buffer);
         await afterRead();
       }
-      if (buffer.nextOffset === first + records && recordCount <= capacity) continue;
+      if (buffer.nextOffset === first + records && recordCount <= capacity) {
+        this.dead.forget({ first: end, end: buffer.end });
+        continue;
+      }
       keys.truncate(entryCount);
       buffer.nextOffset = end;
       buffer.complete();

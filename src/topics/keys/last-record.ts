@@ -21,7 +21,8 @@ export type IndexedState = Pick<
   | "isReadByKey"
   | "deletionsEnd"
   | "deadlines"
->;
+> &
+  Partial<Pick<PartitionState, "tombstoneRemoval">>;
 
 export interface Source {
   readonly reader: PartitionReader;

@@ -1,3 +1,4 @@
+import type { Clock } from "../../base/environment.ts";
 import type { Log } from "../../storage/log.ts";
 import { ExactRanges } from "../transactions/ranges.ts";
 import type { IndexedState } from "./last-record.ts";
@@ -8,20 +9,27 @@ export interface Basis {
   readonly decidedEnd: number;
   /** It rises with each compaction. */
   readonly compactionMark: number;
+  /** `CompactedExtent.tombstonesMark`, and when the part had that. Both are absent before the first removal of tombstones. */
+  readonly tombstonesMark?: number;
+  readonly madeUs?: number;
 }
 
 /** A key file, or the keys in memory that will be one. */
 export interface IndexedRange extends Basis {
   readonly first: number;
   readonly end: number;
+  /** See `KeyLabel`. */
+  readonly lastTimeUs?: number;
 }
 
 /** Tells which records the index of a replica should not list. */
 export class Removals {
   readonly #state: IndexedState;
   readonly #log: Pick<Log, "compacted">;
+  readonly #clock: Clock;
 
-  constructor(state: IndexedState, log: Pick<Log, "compacted">) {
+  constructor(state: IndexedState, log: Pick<Log, "compacted">, clock: Clock) {
+    this.#clock = clock;
     this.#state = state;
     this.#log = log;
   }
@@ -42,7 +50,29 @@ export class Removals {
   get basis(): Basis {
     const { cleanOffset = 0, marksBefore = 0 } = this.#log.compacted ?? {};
     const decidedEnd = this.#state.transactions.forgottenEnd;
-    return { decidedEnd, compactionMark: cleanOffset + marksBefore };
+    return { decidedEnd, compactionMark: cleanOffset + marksBefore, ...this.#renewalOf([]) };
+  }
+
+  get tombstonesMark(): number {
+    return this.#log.compacted?.tombstonesMark ?? 0;
+  }
+
+  /** Whether it may list removed tombstones, or the records that they have erased. */
+  listsDeleted({ first, tombstonesMark = 0 }: IndexedRange): boolean {
+    const removedEnd = this.#state.tombstoneRemoval?.removed.before ?? 0;
+    return tombstonesMark < this.tombstonesMark && first < removedEnd;
+  }
+
+  /** What the basis of a file that is made of `parts` says about removed tombstones. */
+  #renewalOf(parts: readonly IndexedRange[]): Pick<Basis, "tombstonesMark" | "madeUs"> {
+    if (this.tombstonesMark === 0) return {};
+    const stale = parts.filter((part) => this.listsDeleted(part));
+    const marks = stale.map(({ tombstonesMark = 0 }) => tombstonesMark);
+    const nowUs = Math.floor(this.#clock.wallUs());
+    return {
+      tombstonesMark: Math.min(this.tombstonesMark, ...marks),
+      madeUs: Math.min(nowUs, ...stale.map((part) => madeUsOf(part) ?? nowUs)),
+    };
   }
 
   /** Whether it may list aborted records of which the state no longer knows. They would pass for committed ones. */
@@ -73,6 +103,14 @@ export class Removals {
     const compactionMark = isCurrent ? this.basis.compactionMark : 0;
     const keeps = (offset: number) =>
       offset >= startOffset && (aborted.rangeCount === 0 || !aborted.has(offset));
-    return { keeps, basis: { decidedEnd: stableOffset, compactionMark } };
+    return {
+      keeps,
+      basis: { decidedEnd: stableOffset, compactionMark, ...this.#renewalOf(parts) },
+    };
   }
+}
+
+/** The part lists no tombstone that was removed before this time. */
+export function madeUsOf({ madeUs, lastTimeUs }: IndexedRange): number | undefined {
+  return madeUs ?? lastTimeUs;
 }

@@ -21,7 +21,13 @@ import {
   tombstonesOfKeys,
 } from "./key-format.ts";
 import type { KeyIndex } from "./key-index.ts";
-import { ALWAYS_WAIT, type OffsetRange, UNKNOWN, type WaitForIndex } from "./key-query.ts";
+import {
+  ALWAYS_WAIT,
+  NEVER_WAIT,
+  type OffsetRange,
+  UNKNOWN,
+  type WaitForIndex,
+} from "./key-query.ts";
 
 /** The offsets that one search returns while they must be verified. */
 const CANDIDATES_MAX = 16;
@@ -88,6 +94,17 @@ export class Tombstones {
     const last = elementAt(found, 0);
     if (!this.#isCertain(last, range)) return await this.#verifiedLastOf(key, range, wait);
     return last === NONE ? undefined : last;
+  }
+
+  /** An offset in the range after which it has no tombstone, or `NONE` if it has none. It waits for no index. */
+  async lastIn(range: TombstoneRange): Promise<number | typeof UNKNOWN> {
+    let last = NONE;
+    for (const listed of byListing(range)) {
+      const found = await this.#index.findLast([listed.listing.all], listed, NEVER_WAIT);
+      if (found === UNKNOWN) return UNKNOWN;
+      last = Math.max(last, elementAt(found, 0));
+    }
+    return last;
   }
 
   /** For each key, whether the range has a tombstone of it after the offset at the same place in `offsets`. */
@@ -194,7 +211,8 @@ export class Tombstones {
       const ofRequested = { ...range, from, before: Math.min(end, requestedEnd), deferredFrom: 0 };
       const requested = await this.list(ofRequested, PAGE_MAX, wait);
       if (requested === UNKNOWN) return UNKNOWN;
-      found.push(...new Set(page).difference(new Set(requested)));
+      const skipped = new Set(requested);
+      found.push(...page.filter((offset) => !skipped.has(offset)));
       from = end;
     }
     return found.slice(0, max);

@@ -43,6 +43,7 @@ import { ErasedFilter } from "../erasure/erased-filter.ts";
 import { KeyEraser } from "../erasure/key-eraser.ts";
 import { OrphanEraser } from "../erasure/orphan-eraser.ts";
 import { SupersededRecords } from "../erasure/superseded-records.ts";
+import { TombstoneRule } from "../erasure/tombstone-rule.ts";
 import { TrimmedEraser } from "../erasure/trimmed-eraser.ts";
 import type { GroupCommand } from "../groups/commands.ts";
 import { ConflictWindow } from "../keys/conflict-window.ts";
@@ -231,8 +232,16 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.trimmedEraser = new TrimmedEraser(options, this.copies);
     this.cleaner = new Cleaner(
       options,
-      [this.keyEraser, this.compactor, this.orphanEraser, this.eraser, this.trimmedEraser],
+      [
+        this.keyEraser,
+        this.compactor,
+        this.orphanEraser,
+        this.eraser,
+        this.trimmedEraser,
+        new TombstoneRule(options, this),
+      ],
       () => this.mayReplaceFiles,
+      (removed) => this.keys.noteErased(removed),
     );
     this.backlogMemory = options.backlogMemory ?? new BacklogMemory(0, options.clock);
     this.fingerprints = new Fingerprints(state);
@@ -880,8 +889,14 @@ function compactionUnsaved(topic: string): ProglogError {
 }
 
 /** What is saved outside the checkpoint too, for the case that it is lost. */
-function repeatedOf({ usesTransactions, keyErasure, compaction }: PartitionState) {
+function repeatedOf(state: PartitionState) {
+  const { usesTransactions, keyErasure, compaction } = state;
+  const { before: tombstonesBefore } = state.tombstoneRemoval.removed;
   const { isRepeated, promised, ...offsets } = keyErasure;
-  const erased = { ...offsets, compactedTo: compaction.endOffset };
+  const erased = {
+    ...offsets,
+    compactedTo: compaction.endOffset,
+    ...(tombstonesBefore > 0 && { tombstonesBefore }),
+  };
   return { usesTransactions, ...(keyErasure.endOffset > 0 && { erased }) };
 }

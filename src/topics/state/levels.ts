@@ -2,6 +2,7 @@
 
 import type { ProglogError } from "../../base/errors.ts";
 import { type HasLevel, LEVELS, levelRefusal, needLevel } from "../../base/features.ts";
+import type { TopicSettings } from "../definitions/settings.ts";
 import type { GroupCommand } from "../groups/commands.ts";
 import { concernsDeletions, type ProposedCommand } from "./commands.ts";
 import { hasExceptions } from "./erasure-point.ts";
@@ -37,6 +38,8 @@ export function refusalOfCommand(
       LEVELS.keptTombstones,
       "keep a batch with null values compressed",
     );
+  if (command.kind === "note-erased" || command.kind === "remove-tombstones")
+    return levelRefusal(hasLevel, LEVELS.removedTombstones, "remove tombstones");
   if (command.kind === "keep-jobs" || command.kind === "trim-keeping")
     return levelRefusal(hasLevel, LEVELS.keptLetters, "let retention pass a dead letter");
   return command.kind === "group" ? refusalOfGroupCommand(hasLevel, command.command) : undefined;
@@ -66,8 +69,15 @@ function refusalOfGroupCommand(
   }
 }
 
+/** Refuses archived settings that a server of the previous release could not read. @throws FEATURE_LEVEL_LOW */
+export function needLevelOfSettings(hasLevel: HasLevel, settings: TopicSettings): void {
+  if (settings.removesTombstones !== undefined)
+    needLevel(hasLevel, LEVELS.removedTombstones, "restore a topic that removes its tombstones");
+}
+
 /** Refuses an archived state that a server of the previous release could not read. @throws FEATURE_LEVEL_LOW */
 export function needLevelOfState(hasLevel: HasLevel, archived: PartitionState): void {
+  needLevelOfSettings(hasLevel, archived.settings);
   if (!archived.endedIds.isUnused)
     needLevel(hasLevel, LEVELS.endedIds, "restore a topic in which deletions have ended IDs");
   if (archived.deadlines !== undefined || archived.settings.keyTtlMs !== undefined)

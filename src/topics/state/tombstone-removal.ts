@@ -88,6 +88,13 @@ export function withErased(
   return { erased, erasedTimeUs: clockUs, removed };
 }
 
+/** For a replica that has lost its checkpoint, and knows only where the removed tombstones end. */
+export function removedBelow(point: KeyErasure, offset: number): TombstoneRemoval {
+  if (offset === 0) return NO_TOMBSTONE_REMOVAL;
+  const noted = withErased(NO_TOMBSTONE_REMOVAL, { ...erasedBelow(point, offset), clockUs: 0 });
+  return withRemoved(noted, noted.erased.mark);
+}
+
 /** Applies `remove-tombstones`. */
 export function withRemoved(point: TombstoneRemoval, mark: number): TombstoneRemoval {
   return mark === point.erased.mark ? { ...point, removed: point.erased } : point;

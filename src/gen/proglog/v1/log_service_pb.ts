@@ -641,8 +641,8 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
 
   /**
    * The `clean_offset` of the previous response, or of the list that this read continues.
-   * Without it, the server assumes that a reader that starts at an offset of a compacted topic
-   * has been away for a long time and may have missed tombstones.
+   * Without it, the server assumes that a reader that starts at an offset has been away for a
+   * long time, and refuses it if tombstones after that offset have been removed.
    *
    * @generated from field: uint64 clean_offset = 13;
    */

@@ -88,8 +88,8 @@ export type Record = Message<"proglog.v1.Record"> & {
 
   /**
    * Marks the record as a tombstone for `key`. ListKeys then omits the key, and its earlier
-   * records are erased: see `erases` and `TopicSettings.erase_deleted_keys`. Compaction also
-   * removes the tombstone, after `deletion_retention`. The server gives this field no meaning
+   * records are erased: see `erases` and `TopicSettings.erase_deleted_keys`. The tombstone
+   * itself is removed `deletion_retention` after that. The server gives this field no meaning
    * on records without a key. Appending a tombstone needs the `delete` permission.
    *
    * @generated from field: bool deletion = 5;
