@@ -1,3 +1,4 @@
+import type { HasLevel } from "../base/features.ts";
 import type { PartitionAddress, TopicNeed } from "../cluster/cluster-view.ts";
 import { CLUSTER_TOPIC_NAME } from "../topics/definitions/names.ts";
 import type { PartitionedTopic } from "../topics/records/partitioning.ts";
@@ -32,7 +33,7 @@ export interface Rule<Request> {
   /** The operation changes something, so it is not repeated when its outcome is unknown. */
   readonly isWrite: boolean;
   /** What the request reads or changes. The caller is authorized for it before the request is served or forwarded. */
-  readonly resourceOf: (request: Request) => Resource;
+  readonly resourceOf: (request: Request, hasLevel: HasLevel) => Resource;
   /** Undefined if every server can serve the request. */
   readonly targetOf: (request: Request) => Target | undefined;
   /**
@@ -84,14 +85,14 @@ export function operation<Ruled, Request extends Ruled, Result>(
 /** Lets a caller with a narrow action use a rule. @param useOf see `TopicResource.use` */
 export function withUse<Ruled, Request extends Ruled & TopicRequest>(
   rule: Rule<Ruled>,
-  useOf: (request: Request, limits: RequestLimits) => TopicUse,
+  useOf: (request: Request, limits: RequestLimits, hasLevel: HasLevel) => TopicUse,
 ): Rule<Request> {
   return {
     ...rule,
-    resourceOf: (request) => ({
+    resourceOf: (request, hasLevel) => ({
       kind: "topic",
       topic: request.topic,
-      use: (limits) => useOf(request, limits),
+      use: (limits) => useOf(request, limits, hasLevel),
     }),
   };
 }

@@ -181,7 +181,7 @@ export class Service {
   ): Promise<Result | Other> {
     const change = operation.isWrite ? (request as Change) : undefined;
     const audited = change?.validateOnly ? undefined : change;
-    context.server.guard?.allow(context, operation.resourceOf(request), audited);
+    context.server.guard?.allow(context, operation.resourceOf(request, this.hasLevel), audited);
     if (operation.isForWholeTopic) checkWholeTopic(change?.topic ?? "");
     const { meter } = context;
     if (meter !== undefined) operation.meterRequest?.(request, meter);

@@ -71,17 +71,14 @@ export const deleteKeysCommand = serverCommand({
         print(found);
         return context.say(`Would delete ${describe(found, "cancel")}`);
       }
-      // Keys that are written from now on have not been confirmed.
-      if (found.keyCount + found.jobCount === 0n) {
-        print(found);
-        context.say(`Topic ${topic} has no keys ${which}`);
-        if (!erase) return;
-        await untilDone(server, context, "keys deleted", (_, options) =>
-          server.topics.eraseDeletedKeys(request, options),
-        );
-        return context.say(erased);
-      }
-      await context.confirm(`Delete ${describe(found, "cancel")}`, false);
+      const isEmpty = found.keyCount + found.jobCount === 0n;
+      if (isEmpty) context.say(`Topic ${topic} has no keys ${which}`);
+      if (isEmpty && !erase && !context.isStdinTerminal) return print(found);
+      // No list shows those records, and the deletion also covers the keys that are written from now on.
+      const question = isEmpty
+        ? "Delete them anyway, to erase their trimmed and aborted records"
+        : `Delete ${describe(found, "cancel")}`;
+      await context.confirm(question, false);
     }
     const deleted = await deleteKeys(false);
     print(deleted);

@@ -10,7 +10,8 @@
  * | 5 | `deletion-tally.ts`, `deletion-progress.ts` | A failure reports the counts, and a token with which the next call continues. |
  */
 
-import { useOfKeys, useOfPrefix } from "../access/topic-use.ts";
+import { LEVELS } from "../../base/features.ts";
+import { useOfKeys, useOfPrefix, WHOLE_TOPIC } from "../access/topic-use.ts";
 import { TO_LEADER, withUse } from "../operation.ts";
 import { partitionOfKeys } from "../routing/partition-choice.ts";
 import type { SteppedOperation } from "../stepped-operation.ts";
@@ -22,9 +23,10 @@ import { TopicDeletion } from "./topic-deletion.ts";
 
 export const DELETE_KEYS: WholeOperation<DeleteKeysRequest, DeletedCounts> &
   SteppedOperation<DeleteKeysRequest, DeletedCounts> = {
-  ...withUse(TO_LEADER, ({ selector: { key, isPrefix } }: DeleteKeysRequest) =>
-    isPrefix ? useOfPrefix(key) : useOfKeys([key]),
-  ),
+  ...withUse(TO_LEADER, ({ erase, progress, selector }: DeleteKeysRequest, _, hasLevel) => {
+    if (erase && (progress.erasesAll || !hasLevel(LEVELS.deletionCause))) return WHOLE_TOPIC;
+    return selector.isPrefix ? useOfPrefix(selector.key) : useOfKeys([selector.key]);
+  }),
   partitionOf: ({ selector: { key, isPrefix } }, topic) =>
     isPrefix ? undefined : partitionOfKeys([key], topic),
   serve: async (node, request, context) =>

@@ -36,6 +36,8 @@ const PROGRESS = struct({
   keyCount: INTEGER,
   jobCount: INTEGER,
   keepsHistory: FLAG,
+  /** The deletion began before the upgrade was finalized. Its tombstones lack their cause, so `erase` hurries all others too. */
+  erasesAll: FLAG,
   part: optional(PART),
   /** The partitions from this one on have not begun. The others have finished, unless they have a place. */
   nextPartition: INTEGER,
@@ -51,6 +53,7 @@ export const NO_PROGRESS: Progress = {
   keyCount: 0,
   jobCount: 0,
   keepsHistory: false,
+  erasesAll: false,
   part: undefined,
   nextPartition: 0,
   places: [],

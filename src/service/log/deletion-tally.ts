@@ -1,5 +1,6 @@
 /* What one call of `DeleteKeys` has done, and how its response, its error and the audit log report that. */
 import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
+import { LEVELS, needLevel } from "../../base/features.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { topicReplaced } from "../../topics/definitions/errors.ts";
 import type { PartitionedTopic } from "../../topics/records/partitioning.ts";
@@ -45,10 +46,19 @@ export class DeletionTally {
     request: DeleteKeysRequest,
     topic: Pick<PartitionedTopic, "id" | "generations">,
     context: RequestContext,
+    featureLevel: number,
   ) {
     this.#request = request;
     this.#context = context;
-    this.start = { ...startIn(topic, request), topicId: topic.id };
+    const { erasesAll, part } = request.progress;
+    // The server that has sent a part has authorized it by its own level.
+    if (request.erase && part !== undefined && !erasesAll)
+      needLevel(featureLevel, LEVELS.deletionCause, "erase only the keys of one deletion");
+    this.start = {
+      ...startIn(topic, request),
+      topicId: topic.id,
+      erasesAll: erasesAll || featureLevel < LEVELS.deletionCause,
+    };
     this.keepsHistory = this.start.keepsHistory;
   }
 

@@ -37,9 +37,10 @@ export class PacedDeletion {
     this.#request = request;
     this.#context = context;
     this.#runStep = runStep;
-    this.#progress = request.progress;
     // The leader checks the token's topic ID.
-    this.#tally = new DeletionTally(request, { id: request.progress.topicId }, context);
+    const topic = { id: request.progress.topicId };
+    this.#tally = new DeletionTally(request, topic, context, node.view.access.featureLevel);
+    this.#progress = this.#tally.start;
   }
 
   run(): Promise<DeletedCounts> {

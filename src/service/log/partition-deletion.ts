@@ -1,6 +1,6 @@
 /* `DeleteKeys` at the leader of one partition. */
 import { hasReason, ProglogError } from "../../base/errors.ts";
-import { LEVELS, needLevel } from "../../base/features.ts";
+import { LEVELS } from "../../base/features.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
 import { ERASE_OFF } from "../../base/setting-definitions.ts";
@@ -42,7 +42,7 @@ export class PartitionDeletion {
     this.#context = context;
     const { workMs = Number.POSITIVE_INFINITY } = request.progress.part ?? {};
     this.#endMs = Math.min(workEndMs(context), context.server.clock.monotonicMs() + workMs);
-    this.#tally = new DeletionTally(request, whole, context);
+    this.#tally = new DeletionTally(request, whole, context, node.view.access.featureLevel);
     this.#place = this.#tally.start.places[0] ?? firstPlaceIn(index);
   }
 
@@ -61,8 +61,6 @@ export class PartitionDeletion {
     await topic.confirm({ caller: context });
     const keepsHistory = topic.info.effectiveSettings.eraseDeletedKeys === ERASE_OFF;
     if (erase && keepsHistory) throw erasureOff(topicOfName(named));
-    const { featureLevel } = this.#node.view.access;
-    if (erase) needLevel(featureLevel, LEVELS.deletionCause, "erase only the keys of one deletion");
     this.#tally.keepsHistory = keepsHistory;
     for (let isFirst = true; this.#place.stage < ERASURE; isFirst = false) {
       if (context.reason !== undefined) throw context.reason;
@@ -77,7 +75,8 @@ export class PartitionDeletion {
     if (!erase || validateOnly || this.#tally.start.part?.defersErasure) return;
     const { name, id: topicId } = topic.info;
     const call = { topic: name, topicId, selector, caller: context, endMs: this.#endMs };
-    await this.#node.view.eraseDeletedKeys({ ...call, scope: "requested" });
+    const scope = this.#tally.start.erasesAll ? "all" : "requested";
+    await this.#node.view.eraseDeletedKeys({ ...call, scope });
   }
 
   async #deletePage(): Promise<Place> {

@@ -47,7 +47,8 @@ export class TopicDeletion {
     this.#whole = whole;
     this.#request = request;
     this.#endMs = workEndMs(whole.context);
-    this.#tally = new DeletionTally(request, whole.topic, whole.context);
+    const { featureLevel } = whole.node.view.access;
+    this.#tally = new DeletionTally(request, whole.topic, whole.context, featureLevel);
     const { erasedCount, nextPartition, places } = this.#tally.start;
     if (places.length > PLACES_MAX || places.some(({ partition }) => partition >= nextPartition))
       throw invalidResumeToken();
@@ -157,6 +158,7 @@ export class TopicDeletion {
     const progress = {
       ...NO_PROGRESS,
       keyCount: place.listedCount,
+      erasesAll: this.#tally.start.erasesAll,
       part: { workMs: Math.max(0, leftMs), defersErasure },
       places: [place],
     };

@@ -231,10 +231,7 @@ test("delayed records of a deleted key are canceled, and the copies of released 
   await append(cluster, ["ann=secret"], after(1_000));
   await append(cluster, ["ann=secret"], after(1_000_000));
   await append(cluster, ["bob=kept"], after(1_000_000));
-  await assert.rejects(
-    append(cluster, ["bob"], after(1_000_000)),
-    /erases its key cannot be delayed/,
-  );
+  await assert.rejects(append(cluster, ["bob"], after(1_000_000)), /a tombstone cannot be delayed/);
   await append(cluster, ["ann"]);
   await cluster.clock.advance(LAG_MS);
   assert.ok(NAMES.every((name) => !isStored(cluster, name, "secret")));
@@ -371,6 +368,24 @@ test("a restore does not bring back the erased copy of a delayed record whose to
   const files = [...fs.dump()].filter(([path]) => path.startsWith("topics/"));
   const has = (text: string) => files.some(([, bytes]) => Buffer.from(bytes).includes(text));
   assert.deepEqual([has("secret"), has("kept")], [false, true]);
+});
+
+test("a trim waits until the replicas have erased the copy that follows a tombstone", async (t) => {
+  const cluster = await start(t, { compactionMaxLagMs: LAG_MS });
+  await append(cluster, ["ann=secret"], { options: [{ index: 0, delayMs: 1_000 }] });
+  await append(cluster, ["ann"]);
+  await cluster.clock.advance(2_000);
+  await append(cluster, ["bob=kept"]);
+  const isDue = t.mock.getter(KeyEraser.prototype, "isDue", () => false);
+  await cluster.run((await cluster.leads("t")).node.topics.update("t", ERASING, []));
+  await cluster.clock.advance(3 * LAG_MS);
+  const { topics } = (await cluster.leads("t")).node;
+  const trimming = topics.beforeTrim("t", 2, 60_000).then(() => topics.topic("t").trim(2));
+  await cluster.clock.advance(5_000);
+  isDue.mock.restore();
+  await cluster.run(trimming);
+  await cluster.clock.advance(LAG_MS);
+  assert.ok(NAMES.every((name) => !isStored(cluster, name, "secret")));
 });
 
 for (const [name, compactionKeyBytesMax] of [

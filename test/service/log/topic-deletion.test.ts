@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ProglogError } from "../../../src/base/errors.ts";
+import { FEATURE_LEVEL } from "../../../src/base/features.ts";
 import { allPartitions, PARTITION_COUNT_MAX } from "../../../src/base/partitions.ts";
 import { DELETE_KEYS } from "../../../src/service/log/delete-keys.ts";
 import { ERASURE, readResumeToken } from "../../../src/service/log/deletion-progress.ts";
@@ -24,6 +25,7 @@ const TOPIC = { name: "t", id: 1, partitionCount: PARTITION_COUNT_MAX };
 async function call(topic: object, token: string, erase: (partition: number) => boolean) {
   const whole = {
     topic,
+    node: { view: { access: { featureLevel: FEATURE_LEVEL } } },
     context: {
       server: { clock: { monotonicMs: () => 0 } },
       items: { reserve() {} },

@@ -6,7 +6,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { LEVEL_FLOOR } from "../../../src/base/features.ts";
 import { DeletionCause } from "../../../src/gen/proglog/v1/record_pb.ts";
+import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { PartitionHandle } from "../../../src/topics/partition-handle.ts";
 import { failsWith, filesWith, type PartitionedClients, simulated } from "./partitioned-clients.ts";
 
@@ -106,6 +108,20 @@ test("continuous calls share erasures", (t) =>
     const seconds = (world.cluster.clock.monotonicMs() - startMs) / 1_000;
     assert.ok(erasures.mock.callCount() <= Math.min(seconds, keys.length / 4));
   }));
+
+test("before the upgrade is finalized, tombstones have no cause, and erase hurries all", (t) => {
+  t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVEL_FLOOR);
+  return simulated(9, 3, async (world) => {
+    const chat = await createChat(world);
+    await chat.append("ann=secret bob=secret");
+    await chat.delete("ann");
+    await world.sleep(3_000);
+    assert.equal(await chat.read(), "ann=secret bob=secret ann");
+    await chat.delete("bob", true);
+    assert.deepEqual(filesWith(world, "secret"), []);
+    assert.ok((await chat.stored()).every(({ record }) => record?.deletionCause === 0));
+  });
+});
 
 test("a topic that keeps histories erases nothing", () =>
   simulated(5, 3, async (world) => {
