@@ -8,7 +8,11 @@ import { after, before, test } from "node:test";
 import { encodeText } from "../../src/base/bytes.ts";
 import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
-import { NO_PROGRESS, writeResumeToken } from "../../src/service/log/deletion-progress.ts";
+import {
+  NO_PROGRESS,
+  type Progress,
+  writeResumeToken,
+} from "../../src/service/log/deletion-progress.ts";
 import { failsWith } from "../support/in-process/api.ts";
 import type { Grant } from "./matrix/callers.ts";
 import { GuardedCluster } from "./matrix/cluster.ts";
@@ -36,11 +40,14 @@ for (const [server, partitions] of [0, 1].flatMap((at) => [1, 4].map((count) => 
     const ann = await clientOf(OWN);
     const own = { topic, keyPrefix: encodeText("ann/") };
 
+    const scope = { named: topic, selector: { key: own.keyPrefix, isPrefix: true } };
+    const tokenOf = (fields: Partial<Progress>) =>
+      writeResumeToken({ ...NO_PROGRESS, ...fields }, { ...scope, validateOnly: false });
     for (const request of [
       { topic, keyPrefix: encodeText("ann") },
       { topic, keyPrefix: encodeText("ann"), validateOnly: true },
       { topic, key: encodeText("anna/1") },
-      { ...own, erase: true },
+      { ...own, erase: true, resumeToken: tokenOf({ erasesAll: true }) },
     ])
       await failsWith(ann.deleteKeys(request), "ACCESS_DENIED");
     for (const grants of [
@@ -49,13 +56,11 @@ for (const [server, partitions] of [0, 1].flatMap((at) => [1, 4].map((count) => 
     ] satisfies Grant[][])
       await failsWith((await clientOf(grants)).deleteKeys(own), "ACCESS_DENIED");
     // A part of a request is not audited.
-    const resumeToken = writeResumeToken(
-      { ...NO_PROGRESS, part: { workMs: 0, defersErasure: true } },
-      { named: topic, selector: { key: own.keyPrefix, isPrefix: true }, validateOnly: false },
-    );
+    const resumeToken = tokenOf({ part: { workMs: 0, defersErasure: true } });
     await failsWith(ann.deleteKeys({ ...own, resumeToken }), "FIELD_INVALID");
 
-    assert.equal((await ann.deleteKeys({ topic, key: encodeText("ann/1") })).keyCount, 1n);
+    const first = { topic, key: encodeText("ann/1"), erase: true };
+    assert.equal((await ann.deleteKeys(first)).keyCount, 1n);
     const manager = await clientOf([...OWN, { may: ["manage"], topic: "*" }]);
     assert.equal((await manager.deleteKeys(own)).keyCount, 3n);
     const { results } = await admin.getLatest({ topic, keys: KEYS });

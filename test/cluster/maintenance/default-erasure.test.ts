@@ -145,21 +145,21 @@ for (const isErased of [false, true]) {
   });
 }
 
-test("only a deletion cancels delayed records, and a delayed tombstone erases nothing", async (t) => {
+test("only a deletion cancels delayed records, and a delayed tombstone is refused", async (t) => {
   const { append, create, remaining, topics } = await start(t);
   await create();
   const after = (delayMs: number) => ({ options: [{ index: 0, delayMs }] });
   await append("bob=1");
-  await append("bob", after(1_000));
+  await assert.rejects(append("bob", after(1_000)), /with a ttl/);
   await append("row=job", after(1_000_000));
   await append("row", KAFKA);
   await append("ann=job", after(1_000_000));
   await append("ann");
-  assert.equal(await remaining(), "bob=1 bob=deleted row=job row=deleted ann=deleted");
+  assert.equal(await remaining(), "bob=1 row=job row=deleted ann=deleted");
   const waiting = topics.topic("t").delays.list(0, 10);
   assert.deepEqual(
     waiting.map(({ offset }) => offset),
-    [2],
+    [1],
   );
 });
 

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
+import { spansOf } from "../../../src/base/bytes.ts";
 import { LEVEL_FLOOR } from "../../../src/base/features.ts";
 import { RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
 import {
@@ -14,6 +15,7 @@ import {
   OUTCOME_FAILED,
 } from "../../../src/topics/groups/commands.ts";
 import { NO_CLOCK } from "../../../src/topics/groups/table.ts";
+import { annotateBatch } from "../../../src/topics/records/server-headers.ts";
 import { needLevelOfState, refusalOfCommand } from "../../../src/topics/state/levels.ts";
 import { PartitionState } from "../../../src/topics/state/partition-state.ts";
 import { keyed } from "../../support/keyed-records.ts";
@@ -56,7 +58,17 @@ test("a waiting member gets no tombstone of an append in flight, nor a delayed o
   const queue = await Queue.start(SKIPS);
   const waiting = receive(queue.topic, "g", "m", 60_000);
   await queue.clock.advance(100);
-  await queue.topic.produce({ records: [tombstone("a")], options: [{ index: 0, delayMs: 500 }] });
+  // An earlier release accepted a delayed tombstone.
+  const options = [{ index: 0, notBeforeUs: queue.clock.wallUs() + 500_000 }];
+  const delayed = annotateBatch(spansOf([tombstone("a")]), {
+    options,
+    writer: undefined,
+    isStamped: false,
+  });
+  const { raft } = queue.life.node.work.replicas.find("t");
+  const plain = { expectedNextOffset: undefined, producer: undefined, fencingToken: undefined };
+  const { kind } = await raft.propose({ kind: "append", ...plain, ...delayed }, { bytes: 100 });
+  assert.equal(kind, "appended");
   await append(queue, "A");
   await queue.clock.advance(2_000);
   await append(queue, "Aa");
