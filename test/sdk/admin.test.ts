@@ -37,6 +37,7 @@ test("a topic takes every setting of the API, and reports it", async () => {
     keyIndex: "off" as const,
     prefixDelimiter: "/",
     eraseDeletedKeys: true,
+    keyTtl: 30_000,
     maxDelay: 0,
     partitions: 2,
     partitioning: "client" as const,

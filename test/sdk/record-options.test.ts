@@ -135,7 +135,8 @@ test("the ttl of a call overrides that of its record, and a copy can drop it", a
   await topic.append({ ...read, value: "changed" });
   await topic.appendAll([read, { ...read, ttl: undefined }]);
   await topic.append(read, { ttl: 0 });
-  const ttls = (await Array.fromAsync(topic.read())).map(({ ttl }) => ttl);
+  const ttls: unknown[] = [];
+  for await (const { ttl } of topic.read()) ttls.push(ttl);
   assert.deepEqual(ttls, [7_200_000, 7_200_000, 7_200_000, undefined, 0]);
   assert.equal((await testJob({ key: "k", value: "v", ttl: "1s" })).record.ttl, 1_000);
 });
