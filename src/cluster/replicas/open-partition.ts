@@ -530,6 +530,7 @@ async function withoutCheckpoint(context: NodeContext, entry: LocalEntry): Promi
       ),
     }),
     delays: rebuilt.delays,
+    firstTtlOffset: rebuilt.firstTtlOffset,
     deletionsEnd: Math.min(rebuilt.deletionsEnd, nextOffset),
   });
   const appliedTerm = journal.termAt(replicaId, appliedIndex) ?? FIRST_TERM;

@@ -14,7 +14,7 @@ export function keyOf(record: Uint8Array): Uint8Array | undefined {
   return new Uint8Array(record.subarray(key.start, key.end));
 }
 
-/** Whether an erasing tombstone of `key` follows the record at `offset`. */
+/** Whether an erasing tombstone of `key` follows the record at `offset`, other than that of an expiry. */
 export async function isKeyDeleted(
   { state, tombstones }: PartitionMachine,
   key: Uint8Array | undefined,
@@ -22,7 +22,7 @@ export async function isKeyDeleted(
   wait = ALWAYS_WAIT,
 ): Promise<boolean> {
   if (key === undefined) return false;
-  const range = { ...erasingRangeOf(state), from: offset + 1 };
+  const range = { ...erasingRangeOf(state), from: offset + 1, cancelsJobs: true };
   return (await tombstones.lastOf(key, range, wait)) !== undefined;
 }
 

@@ -85,6 +85,11 @@ export class DeadlineWalk implements Evictable {
     return Math.min(this.#nextUs, this.#late.fromUs, this.#searchingUs);
   }
 
+  /** The first deadline that may be open. Before the first search, it is the start of the walk. */
+  get dueSinceUs(): number {
+    return Math.min(this.knownUntilUs || this.writer.sinceUs, this.timers.dueUs);
+  }
+
   /** Hot: called for the records of every applied entry. */
   appended({ bytes, starts, ends, count }: RecordSpans, firstOffset: number, timeUs: number): void {
     const hasTtl = hasTtlAt(this.#partition.replica.state.deadlines, firstOffset + count - 1);

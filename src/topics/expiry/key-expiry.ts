@@ -10,6 +10,7 @@ import { waitFor } from "../../base/wait.ts";
 import { KeyRange } from "../../storage/sorted-runs/run-format.ts";
 import { recordsOfKey, recordsOfPrefix } from "../keys/key-format.ts";
 import { ALWAYS_WAIT, UNKNOWN } from "../keys/key-query.ts";
+import { NEVER } from "../records/deadlines.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
 import { nameOfStateKey, stateKeyOf } from "../records/stream-keys.ts";
 import { firstTimedOf, hasStreams, mayHaveDeadlines } from "../state/deadlines.ts";
@@ -33,10 +34,9 @@ export class KeyExpiry {
     this.#partition = partition;
   }
 
-  /** On the leader: since when it may have overdue keys without a tombstone, in microseconds since 1970. */
-  get dueSinceUs(): number | undefined {
-    const walk = this.#walk;
-    return walk && Math.min(walk.knownUntilUs || Number.POSITIVE_INFINITY, walk.timers.dueUs);
+  /** How far the leader is behind the deadlines. It is 0 on a follower. */
+  get lagUs(): number {
+    return Math.max(0, this.#partition.clock.wallUs() - (this.#walk?.dueSinceUs ?? NEVER));
   }
 
   /**

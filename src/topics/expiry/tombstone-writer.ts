@@ -29,11 +29,12 @@ interface Settling {
 /** Appends the tombstones of the keys that are due, in one term of a leader. */
 export class TombstoneWriter {
   readonly #partition: ExpiringPartition;
-  readonly #sinceUs: number;
+  /** When the term began for it. */
+  readonly sinceUs: number;
 
   constructor(partition: ExpiringPartition) {
     this.#partition = partition;
-    this.#sinceUs = partition.clock.wallUs();
+    this.sinceUs = partition.clock.wallUs();
   }
 
   /**
@@ -95,7 +96,7 @@ export class TombstoneWriter {
       const isTimer = look.timers.has(candidate);
       const { stream, deadlineUs = 0, timeUs = 0 } = verdict ?? {};
       // A restore or an import must not remove the streams whose time has passed in the archive.
-      const isSpared = stream && stream.topicId !== topicId && deadlineUs <= this.#sinceUs;
+      const isSpared = stream && stream.topicId !== topicId && deadlineUs <= this.sinceUs;
       if (verdict === undefined || isSpared) {
         if (isTimer) remove(timerKey, DELETED_LABEL);
         continue;

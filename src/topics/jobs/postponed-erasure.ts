@@ -1,6 +1,7 @@
 /*
  * Finds the tombstones that must not erase yet, on the leader (ADR 105). A tombstone is *held* while a consumer group that
- * holds retention has not finished an earlier job of its key.
+ * holds retention has not finished an earlier job of its key. That of an expiry is also held while a delayed record of
+ * its key waits, because it does not cancel that.
  */
 
 import { spansOf } from "../../base/bytes.ts";
@@ -8,6 +9,8 @@ import { elementAt, ProglogError } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import { KIB } from "../../base/units.ts";
 import { ifSound } from "../../storage/errors.ts";
+import { NONE } from "../../storage/sorted-runs/selection.ts";
+import { isKeyDeleted } from "../delivery/deleted-originals.ts";
 import { appendedOffsetOf } from "../delivery/job-locator.ts";
 import { laneReader } from "../delivery/lane-reader.ts";
 import type { LedGroups } from "../delivery/led-groups.ts";
@@ -16,19 +19,32 @@ import { isCanceled, isUnfinished } from "../groups/jobs/progress.ts";
 import { oldestOpenOf } from "../groups/lag.ts";
 import type { Lane } from "../groups/lane.ts";
 import type { GroupState } from "../groups/state.ts";
-import { recordsOfKey } from "../keys/key-format.ts";
+import { copiesOf, recordsOfKey } from "../keys/key-format.ts";
 import { ALWAYS_WAIT, UNKNOWN } from "../keys/key-query.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
 import type { ReadLimits, RecordRun } from "../records/reads.ts";
 import { emptyRun } from "../records/runs.ts";
+import { mayHaveDeadlines } from "../state/deadlines.ts";
 import { addedFrom, type KeyErasure, type TombstoneRange } from "../state/erasure-point.ts";
 
 /** The offsets that are listed, or the records that are read, at once. */
 const STEP_MAX = 1_000;
 const READ_BYTES = 256 * KIB;
 
+export type HoldingJob = GroupJob | DelayedJob;
+
+/** A delayed record that no consumer group has got yet. `offset` is that of the original. */
+interface DelayedJob {
+  /** One of the groups that will get it. It is empty if none holds retention. */
+  readonly group: string;
+  readonly state?: undefined;
+  readonly offset: number;
+  /** That of its copy, if it was released behind an open transaction. */
+  readonly copyOffset: number;
+}
+
 /** An unfinished job. `offset` is that of the record by which its group knows it. */
-export interface HoldingJob {
+interface GroupJob {
   readonly group: string;
   readonly state: GroupState;
   readonly offset: number;
@@ -55,8 +71,21 @@ function holdersOf({ table }: LedGroups): Holder[] {
     }));
 }
 
+/** No earlier delayed record can hold a tombstone. */
+function oldestDelayedOf({ replica: { state } }: LedGroups): number {
+  const { copies, waiting } = state.delays;
+  if (!mayHaveDeadlines(state)) return Number.POSITIVE_INFINITY;
+  if (copies.end > state.stableOffset) return state.startOffset;
+  return waiting.count > 0 ? waiting.oldestOffset : Number.POSITIVE_INFINITY;
+}
+
 /** Whether the job still holds the tombstones of its key. */
-export function isHolding(groups: LedGroups, { group, state, offset, lane }: HoldingJob): boolean {
+export function isHolding(groups: LedGroups, job: HoldingJob): boolean {
+  if (job.state === undefined) {
+    const { delays, stableOffset } = groups.replica.state;
+    return delays.waiting.has(job.offset) || job.copyOffset >= stableOffset;
+  }
+  const { group, state, offset, lane } = job;
   if (!groups.isCurrent(group, state) || state.settings.holdsRetention !== 1) return false;
   const isLeft =
     lane === undefined
@@ -79,7 +108,8 @@ export class HeldTombstones {
   constructor(groups: LedGroups, postponedMax: number) {
     this.#groups = groups;
     this.#holders = holdersOf(groups);
-    this.#oldestOpen = Math.min(...this.#holders.map(({ state }) => oldestOpenOf(state)));
+    const oldestOpen = this.#holders.map(({ state }) => oldestOpenOf(state));
+    this.#oldestOpen = Math.min(oldestDelayedOf(groups), ...oldestOpen);
     this.#postponedMax = postponedMax;
   }
 
@@ -95,7 +125,7 @@ export class HeldTombstones {
    * @throws NOT_LEADER; STORE_CORRUPT for a tombstone or a copy; the errors of a read
    */
   async search(last: KeyErasure, wanted: KeyErasure): Promise<void> {
-    if (this.#holders.length === 0) return;
+    if (this.#oldestOpen === Number.POSITIVE_INFINITY) return;
     const { tombstones } = this.#groups.replica;
     const { endOffset: before, markedFrom, deferredFrom } = wanted;
     const { postponed = [] } = last;
@@ -136,6 +166,10 @@ export class HeldTombstones {
       const query = { from, before, newestFirst: false, max: STEP_MAX };
       const { offsets, resumeOffset, indexing } = await keys.find(recordsOfKey(key), query);
       for (const offset of offsets) {
+        const isDelayed =
+          mayHaveDeadlines(state) && state.delays.originals.mayHaveBetween(offset, offset + 1);
+        const delayed = isDelayed ? await this.#delayedJobAt(offset, key) : undefined;
+        if (delayed !== undefined) return delayed;
         if (!this.#mayBeUnfinished(offset)) continue;
         // The index also lists the records that are gone, and those that no group gets.
         const limits = { recordsMax: 1, bytesMax: KIB, endOffset: offset + 1 };
@@ -148,6 +182,23 @@ export class HeldTombstones {
       from = Math.max(resumeOffset, state.startOffset);
     }
     return undefined;
+  }
+
+  async #delayedJobAt(offset: number, key: Uint8Array): Promise<DelayedJob | undefined> {
+    const { replica } = this.#groups;
+    const { delays, nextOffset: before, stableOffset: from } = replica.state;
+    let copyOffset = NONE;
+    if (!delays.waiting.has(offset)) {
+      const [found] = await replica.keys.findLast(
+        [copiesOf(offset)],
+        { from, before },
+        ALWAYS_WAIT,
+      );
+      if (typeof found !== "number" || found === NONE) return undefined;
+      copyOffset = found;
+    }
+    if (await isKeyDeleted(replica, key, offset)) return undefined;
+    return { group: this.#holders[0]?.name ?? "", offset, copyOffset };
   }
 
   /** Reads the unfinished jobs that the index does not list under their keys: kept jobs, and the copies of delayed records. */

@@ -29,7 +29,8 @@ export async function withoutDeletedJobs(
   const delayed = select(run, (bytes, start, end) =>
     notBeforeOf(bytes, start, end) === undefined ? HIDDEN : start,
   );
-  const places = await findDeleted(delayed, { tombstones, range }).catch((error: unknown) => {
+  const canceling = { tombstones, range: { ...range, cancelsJobs: true } };
+  const places = await findDeleted(delayed, canceling).catch((error: unknown) => {
     run.giveBack?.();
     throw error;
   });

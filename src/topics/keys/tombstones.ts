@@ -5,6 +5,7 @@ import { ifSound } from "../../storage/errors.ts";
 import { NONE } from "../../storage/sorted-runs/selection.ts";
 import type { PartitionReader } from "../reading/reader.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
+import { mayHaveDeadlines } from "../state/deadlines.ts";
 import {
   isOfKind,
   isPostponed,
@@ -146,6 +147,8 @@ export class Tombstones {
 
   /** Whether a listed tombstone counts. The index may still list one that compaction has removed. */
   #isSure(offset: number, range: TombstoneRange): boolean {
+    // The index does not say which tombstones are those of an expiry.
+    if (range.cancelsJobs && mayHaveDeadlines(this.#state)) return false;
     return offset >= this.#state.compaction.endOffset && !isPostponed(range, offset);
   }
 

@@ -15,6 +15,7 @@ import { HEADER_BYTES } from "../../storage/scan.ts";
 import { isCopy, isDelayed } from "../delays/copies.ts";
 import { DelayTable } from "../delays/table.ts";
 import { isMarkedTombstone } from "../records/erasing-mark.ts";
+import { ttlMsOf } from "../records/ttl.ts";
 
 /** What a topic's files say without a checkpoint. */
 interface Rebuilt {
@@ -34,6 +35,8 @@ interface Rebuilt {
   readonly delays: DelayTable;
   /** See `ErasingState.deletionsEnd`. */
   readonly deletionsEnd: number;
+  /** That of the first record whose key expires. */
+  readonly firstTtlOffset: number | undefined;
   /** The end of the removed records that only copies follow; 0 if there are none. They may have been copies too. */
   readonly erasedEnd: number;
   /** The end of the last sparse or overwritten segment with removed records, which compaction may have written; 0 if there is none. */
@@ -77,6 +80,7 @@ async function readEntries(log: Log, lastIndex: number): Promise<Rebuilt> {
   /** The last record whose entry a repair has only guessed. */
   let guessed: DecodedRecord | undefined;
   let damage: ProglogError | undefined;
+  let firstTtlOffset: number | undefined;
   let [keptEnd, removedEnd, deletionsEnd] = [0, 0, 0];
   try {
     for await (const { offset, data } of log.scan(log.firstOffset)) {
@@ -90,6 +94,7 @@ async function readEntries(log: Log, lastIndex: number): Promise<Rebuilt> {
       if (record.kind === "record" && !isCopy(record.body)) keptEnd = offset + 1;
       else if (record.kind === "removed") removedEnd = offset + 1;
       if (isMarkedTombstone(record.body)) deletionsEnd = offset + 1;
+      if (firstTtlOffset === undefined && ttlMsOf(record.body)) firstTtlOffset = offset;
       if (isDelayed(record.body)) unfinished.set(offset, record.body.slice());
       if (!record.lastOfEntry) continue;
       for (const [at, bytes] of unfinished) delays.note(bytes, 0, bytes.length, at);
@@ -116,6 +121,7 @@ async function readEntries(log: Log, lastIndex: number): Promise<Rebuilt> {
     timeResets: sum.timeResets,
     delays,
     deletionsEnd,
+    firstTtlOffset,
     erasedEnd: removedEnd > keptEnd ? removedEnd : 0,
     damage,
   };

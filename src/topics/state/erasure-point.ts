@@ -26,6 +26,7 @@ import { firstNotBefore } from "../../base/search.ts";
 import { ERASE_AUTO, ERASE_ON } from "../../base/setting-definitions.ts";
 import type { TopicSettings } from "../definitions/settings.ts";
 import { type FoundCopy, findAnyCopy } from "../delays/copies.ts";
+import { CAUSE_EXPIRY, causeOf } from "../records/deletion-cause.ts";
 import { isRequestedTombstone, markOf } from "../records/erasing-mark.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
 
@@ -118,20 +119,23 @@ export interface TombstoneRange {
   readonly markedFrom?: number | undefined;
   /** From this offset on, only the requested ones count. */
   readonly deferredFrom?: number | undefined;
+  /** Only those count that cancel the delayed jobs of their keys. The tombstone of an expiry does not. */
+  readonly cancelsJobs?: boolean;
   /** These do not count. They rise. */
   readonly postponed?: readonly number[] | undefined;
 }
 
-export type TombstoneKinds = Pick<TombstoneRange, "markedFrom" | "deferredFrom">;
+export type TombstoneKinds = Pick<TombstoneRange, "markedFrom" | "deferredFrom" | "cancelsJobs">;
 
 /** Whether the tombstone in [start, end) is of the kind that counts at its offset. */
 export function isOfKind(
-  { markedFrom = Infinity, deferredFrom = Infinity }: TombstoneKinds,
+  { markedFrom = Infinity, deferredFrom = Infinity, cancelsJobs }: TombstoneKinds,
   offset: number,
   bytes: Uint8Array,
   start = 0,
   end = bytes.length,
 ): boolean {
+  if (cancelsJobs && causeOf(bytes, start, end) === CAUSE_EXPIRY) return false;
   if (offset >= deferredFrom) return isRequestedTombstone(bytes, start, end);
   return offset < markedFrom || markOf(bytes, start, end) === true;
 }

@@ -3,6 +3,7 @@ import type { TestContext } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { encodeText } from "../../../src/base/bytes.ts";
+import type { NodeSettings } from "../../../src/cluster/node-options.ts";
 import { DeletionCause, RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
 import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import type { PartitionMachine } from "../../../src/topics/replica/partition-machine.ts";
@@ -39,9 +40,9 @@ export async function expiredIn(machine: PartitionMachine): Promise<string[]> {
 export async function startTopic(
   t: TestContext,
   settings: TopicSettings = {},
-  options: Parameters<typeof startNode>[0] = {},
+  nodeSettings: Partial<NodeSettings> = {},
 ) {
-  const started = await startNode(options);
+  const started = await startNode({ settings: nodeSettings });
   const { node, failures } = started;
   t.after(async () => {
     await node.close();

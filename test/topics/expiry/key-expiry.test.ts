@@ -1,9 +1,39 @@
 // Goal: a key expires at its deadline, and never earlier. Method: a node with a simulated disk and clock.
 
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
+import { concat } from "../../../src/base/bytes.ts";
+import { HOUR_MS } from "../../../src/base/units.ts";
+import type { Record } from "../../../src/gen/proglog/v1/record_pb.ts";
+import { KEY_INDEX_OFF } from "../../../src/topics/definitions/settings.ts";
+import { KeyExpiry } from "../../../src/topics/expiry/key-expiry.ts";
+import { findRecordFault } from "../../../src/topics/records/record.ts";
+import { eventually } from "../../support/eventually.ts";
 import { clientsOf, startApi, text } from "../../support/in-process/api.ts";
-import { startTopic, timed } from "./expiring-topic.ts";
+import { makeRandom } from "../../support/prng.ts";
+import { appendOpen } from "../../support/simulated/held-transactions.ts";
+import { textOf } from "../../support/simulated/node.ts";
+import { startTopic, storedIn, timed } from "./expiring-topic.ts";
+
+async function startWithApi(...options: Parameters<typeof startTopic>) {
+  const started = await startTopic(...options);
+  const { clock, node } = started;
+  const { port } = await startApi(options[0], {
+    topics: node.topics,
+    cluster: node.cluster,
+    clock,
+  });
+  return { ...started, ...clientsOf(port), port };
+}
+
+/** Only the calls that touch a key make it expire, as when the leader is far behind. */
+function stopWalk(t: TestContext) {
+  return t.mock.method(KeyExpiry.prototype, "advance", () => undefined).mock;
+}
+
+const isLive = (record: Record | undefined) => record?.deletion === false;
+const names = (prefix: string, count: number) =>
+  Array.from({ length: count }, (_, at) => `${prefix}${at}`);
 
 test("a key gets its tombstone within a second of the deadline of its latest record", async (t) => {
   const { clock, expired, produce } = await startTopic(t, { keyTtlMs: 5_000 });
@@ -12,7 +42,7 @@ test("a key gets its tombstone within a second of the deadline of its latest rec
   assert.deepEqual(await expired(), []);
   await produce(timed("renewed"));
   const seen = [];
-  for (const ms of [1_000, 2_000, 1_000, 990, 1_000, 60_000]) {
+  for (const ms of [1_000, 2_000, 1_000, 990, 1_000, 20_000]) {
     await clock.advance(ms);
     seen.push((await expired()).join());
   }
@@ -20,27 +50,213 @@ test("a key gets its tombstone within a second of the deadline of its latest rec
   assert.deepEqual(seen, ["own", "own", "own,topic", "own,topic", all, all]);
 });
 
-test("from its deadline on, a key is deleted for reads and lists", async (t) => {
-  const { clock, node, produce } = await startTopic(t);
-  const { port } = await startApi(t, { topics: node.topics, cluster: node.cluster, clock });
-  const { log } = clientsOf(port);
-  const reads = {
-    latest: async (key: Uint8Array) => {
-      const { results } = await log.getLatest({ topic: "t", keys: [key] });
-      return results.filter((one) => one.record?.record?.deletion === false).length;
-    },
-    list: async () => (await log.listKeys({ topic: "t" })).records.length,
-    history: async (key: Uint8Array) => {
-      const { records } = await log.consume({ topic: "t", key });
-      return records.filter(({ record }) => !record?.deletion).length;
-    },
-  };
-  for (const ttlMs of [7, 3_007])
-    for (const [key, count] of Object.entries(reads)) {
-      await produce(timed(key, ttlMs));
-      await clock.advance(ttlMs - 1);
-      assert.equal(await count(text(key)), 1, key);
-      await clock.advance(1);
-      assert.equal(await count(text(key)), 0, key);
-    }
+test("key-ttl is written only into keyed records that lack a ttl and are no bookkeeping", async (t) => {
+  const { handle, machine } = await startTopic(t, { keyTtlMs: 1_500 });
+  const tombstone = concat([timed("gone"), Uint8Array.of(0x28, 1)]);
+  const records = [
+    timed("a"),
+    timed("b", 9_000),
+    timed(""),
+    timed("schedule:s"),
+    timed("$stream/a"),
+  ];
+  await handle.produce({ records: [...records, tombstone] });
+  const ttls = (await storedIn(machine)).map(({ ttl }) => ttl && `${ttl.seconds} ${ttl.nanos}`);
+  assert.deepEqual(ttls, ["1 500000000", "9 0", ...Array(4).fill(undefined)]);
 });
+
+test("an invalid ttl is refused", () => {
+  const faultOf = (...parts: Uint8Array[]) =>
+    findRecordFault(concat(parts), 0, concat(parts).length);
+  for (const ttlMs of [0, 1, 100_000 * 24 * HOUR_MS])
+    assert.equal(faultOf(timed("a", ttlMs)), undefined);
+  for (const ttlMs of [-1, -5_000, 100_000 * 24 * HOUR_MS + 1])
+    assert.match(`${faultOf(timed("a", ttlMs))}`, /not one duration from 1 ms to 100,000 days/);
+  assert.match(`${faultOf(timed("a", 1), timed("", 2))}`, /not one duration/);
+  assert.match(`${faultOf(timed("", 1))}`, /no key/);
+  assert.match(`${faultOf(timed("a", 1), Uint8Array.of(0x28, 1))}`, /tombstone/);
+});
+
+for (const isBehind of [false, true])
+  test(`from its deadline on, a key is deleted for every call (behind: ${isBehind})`, async (t) => {
+    const { clock, expired, handle, log, produce } = await startWithApi(t);
+    if (isBehind) stopWalk(t);
+    const topic = "t";
+    const succeeds = (call: Promise<unknown>) => call.then(() => true).catch(() => false);
+    const history = async (key: Uint8Array) =>
+      (await log.consume({ topic, key })).records.filter(({ record }) => isLive(record)).length;
+    const sees = {
+      latest: async (key: Uint8Array) =>
+        isLive((await log.getLatest({ topic, keys: [key] })).results[0]?.record?.record),
+      list: async (key: Uint8Array) =>
+        (await log.listKeys({ topic })).records.some(({ record }) => `${record?.key}` === `${key}`),
+      history: async (key: Uint8Array) => (await history(key)) > 0,
+      prefix: async (key: Uint8Array) => {
+        const { records } = await log.consume({ topic, key: key.slice(0, 3), keyIsPrefix: true });
+        return records.some(({ record }) => isLive(record));
+      },
+      deletion: async (key: Uint8Array) => {
+        let isDone = false;
+        void log.deleteKeys({ topic, key, validateOnly: true }).then(() => {
+          isDone = true;
+        });
+        // It yields between its steps.
+        await eventually("its end", () => clock.advance(0).then(() => isDone));
+        return !(await expired()).includes(textOf(key));
+      },
+      lock: async (key: Uint8Array) => {
+        return !(await succeeds(log.produce({ topic, records: [{}], expectedKeys: [{ key }] })));
+      },
+      unchanged: (key: Uint8Array, since: number) =>
+        succeeds(handle.produce({ records: [timed("")], unchanged: { since, keys: [key] } })),
+    };
+    for (const ttlMs of [7, 2_007])
+      for (const [name, isSeen] of Object.entries(sees)) {
+        const key = `${name}${ttlMs}`.padEnd(ttlMs > 7 ? 300 : 0, "x");
+        const { lastOffset } = await produce(timed(key, ttlMs));
+        await clock.advance(ttlMs - 1);
+        assert.equal(await isSeen(text(key), lastOffset + 1), true, key);
+        await clock.advance(1);
+        assert.equal(await isSeen(text(key), lastOffset + 1), false, key);
+      }
+    await produce(timed("again", 2_007));
+    await clock.advance(2_007);
+    await produce(timed("again"));
+    assert.equal(await history(text("again")), 1);
+  });
+
+test("a call expires only the keys that it touches", async (t) => {
+  const { clock, expired, log, produce } = await startWithApi(t);
+  stopWalk(t);
+  await produce(...[...names("a/", 3), ...names("b/", 50)].map((key) => timed(key, 10)));
+  await clock.advance(10);
+  await log.listKeys({ topic: "t", keyPrefix: text("a/") });
+  await log.getLatest({ topic: "t", keys: [text("b/7")] });
+  assert.deepEqual(await expired(), [...names("a/", 3), "b/7"]);
+});
+
+test("a renewal that the leader has not seen when it checks the key wins", async (t) => {
+  const { clock, expired, handle, machine, node, produce } = await startTopic(t);
+  await produce(timed("renewed", 10), timed("other", 10));
+  const { raft } = node.work.replicas.find("t");
+  const { readScattered } = machine.uncommitted;
+  const read = t.mock.method(machine.uncommitted, "readScattered").mock;
+  read.mockImplementationOnce(async (...call) => {
+    const [bytes, conditions] = [
+      timed("renewed", 0),
+      { producer: undefined, fencingToken: undefined },
+    ];
+    const records = { bytes, starts: [0], ends: [bytes.length], count: 1 };
+    const renewal = {
+      kind: "append",
+      expectedNextOffset: undefined,
+      ...conditions,
+      records,
+    } as const;
+    await raft.propose(renewal, { bytes: 100 });
+    return await readScattered.call(machine.uncommitted, ...call);
+  });
+  await clock.advance(2_000);
+  assert.deepEqual([await expired(), handle.usage.expiredKeys], [["other"], 1]);
+});
+
+test("an open transaction keeps a key until it ends, and only a committed one renews it", async (t) => {
+  const { clock, expired, node, produce } = await startTopic(t);
+  await produce(timed("aborted", 100), timed("committed", 100), timed("long", 60_000));
+  const abort = await appendOpen(node, "t", [timed("aborted", 200), timed("long", 100)]);
+  const commit = await appendOpen(node, "t", [timed("committed", 9_000), timed("new", 100)]);
+  await clock.advance(3_000);
+  assert.deepEqual(await expired(), []);
+  await Promise.all([abort("abort"), commit("commit")]);
+  await clock.advance(1_000);
+  assert.deepEqual((await expired()).sort(), ["aborted", "new"]);
+  await clock.advance(6_000);
+  assert.deepEqual((await expired()).slice(2), ["committed"]);
+});
+
+test("a clock that jumps ahead ends no key early, and later keys expire on time", async (t) => {
+  const { clock, expired, log, produce } = await startWithApi(t);
+  await produce(timed("before", 10_000));
+  clock.jumpWall(24 * HOUR_MS * 1_000);
+  await produce(timed("after", 1_000));
+  await clock.advance(9_000);
+  assert.equal((await log.listKeys({ topic: "t" })).records.length, 1);
+  assert.deepEqual(await expired(), ["after"]);
+  await clock.advance(2_000);
+  assert.deepEqual(await expired(), ["after", "before"]);
+});
+
+test("an expiry reads neither the living keys nor superseded records, and then the partition rests", async (t) => {
+  const { clock, expired, machine, node, produce } = await startTopic(
+    t,
+    {},
+    { keyFileRecords: 64 },
+  );
+  await produce(...names("living", 500).map((key) => timed(key, HOUR_MS)));
+  await produce(...names("renewed", 100).map((key) => timed(key, 5_000)), timed("due", 5_000));
+  await produce(...names("renewed", 100).map((key) => timed(key, HOUR_MS)));
+  const read = t.mock.method(machine.uncommitted, "readScattered").mock;
+  await clock.advance(3_000);
+  read.resetCalls();
+  await clock.advance(15_000);
+  assert.deepEqual(await expired(), ["due"]);
+  assert.deepEqual([...new Set(read.calls.flatMap((call) => call.arguments[0]))], [600]);
+  const { raft } = node.work.replicas.find("t");
+  const [index, search] = [raft.appliedIndex, t.mock.method(machine.keys, "partAt").mock];
+  await clock.advance(15_000);
+  assert.deepEqual([raft.appliedIndex, search.callCount()], [index, 0]);
+});
+
+test("a stream that Produce renews expires after its last record, for every API", async (t) => {
+  const { clock, log, machine, port, produce } = await startWithApi(t);
+  const url = `http://127.0.0.1:${port}/streams/t/code`;
+  await fetch(url, { method: "PUT", headers: { "stream-ttl": "5" }, body: "a" });
+  for (let count = 0; count < 4; count += 1) {
+    await clock.advance(4_000);
+    await produce(timed("code", undefined, "b"));
+  }
+  const listed = async () => (await log.listKeys({ topic: "t" })).records.length;
+  await clock.advance(5_499);
+  assert.equal(await listed(), 1);
+  await clock.advance(1);
+  assert.equal(await listed(), 0);
+  await clock.advance(1_000);
+  const latest = new Map((await storedIn(machine)).map((one) => [textOf(one.key), one.deletion]));
+  assert.deepEqual([...latest.values()], [true, true, true]);
+});
+
+for (const [seed, settings] of [
+  {},
+  { keyIndex: KEY_INDEX_OFF, conflictWindowRecords: 1 },
+].entries())
+  test(`random renewals expire as a simple model says, with small files and few timers (${seed})`, async (t) => {
+    const random = makeRandom(seed + 1);
+    const below = (count: number) => Math.floor(random() * count);
+    const sizes = { keyFileRecords: 16, keyBufferBytes: 2_000 };
+    const { clock, expired, machine, node, produce } = await startTopic(t, settings, sizes);
+    const deadlines = new Map<string, number>();
+    const due: string[] = [];
+    const pass = () => {
+      for (const [key, deadlineUs] of deadlines)
+        if (deadlineUs <= clock.wallUs() && deadlines.delete(key)) due.push(key);
+    };
+    for (let step = 0; step < 150; step += 1) {
+      const batch = Array.from({ length: 1 + below(8) }, () => ({
+        key: `k${below(60)}`,
+        ttlMs: below(10) === 0 ? undefined : 1 + below(6_000),
+      }));
+      const records = batch.map(({ key, ttlMs }) => timed(key, ttlMs));
+      const isAborted = below(6) === 0;
+      pass();
+      if (isAborted) await (await appendOpen(node, "t", records))("abort");
+      else await produce(...records);
+      for (const { key, ttlMs } of isAborted ? [] : batch)
+        deadlines.set(key, clock.wallUs() + 1_000 * (ttlMs ?? Number.POSITIVE_INFINITY));
+      if (below(10) === 0) machine.keys.evict();
+      await clock.advance(below(400));
+    }
+    await clock.advance(9_000);
+    pass();
+    assert.deepEqual((await expired()).sort(), due.sort());
+    assert((machine.state.deadlines?.beforeUs ?? 0) > 0);
+  });

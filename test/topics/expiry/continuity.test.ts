@@ -1,0 +1,142 @@
+// Goal: deadlines outlast restarts, restores and failovers, and spare jobs. Method: nodes with simulated disks, clocks and network.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { encodeText, spansOf } from "../../../src/base/bytes.ts";
+import { LEVEL_FLOOR } from "../../../src/base/features.ts";
+import { HOUR_MS } from "../../../src/base/units.ts";
+import { SortedBuffer } from "../../../src/storage/sorted-runs/sorted-buffer.ts";
+import { addDeadline, SECOND_US } from "../../../src/topics/keys/deadline-format.ts";
+import { writerOf } from "../../../src/topics/keys/key-format.ts";
+import { encodeRecords } from "../../../src/topics/records/record.ts";
+import { needLevelOfState, refusalOfCommand } from "../../../src/topics/state/levels.ts";
+import { PartitionState } from "../../../src/topics/state/partition-state.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { textOf } from "../../support/simulated/node.ts";
+import { Queue } from "../jobs/queue.ts";
+import { expiredIn, storedIn, timed } from "./expiring-topic.ts";
+
+const machineOf = ({ life, name }: Queue) => life.node.work.replicas.find(name).machine;
+
+const APPEND = {
+  kind: "append",
+  expectedNextOffset: undefined,
+  producer: undefined,
+  fencingToken: undefined,
+} as const;
+
+test("the jobs of an expired key still run, and its erasure waits for a delayed one", async () => {
+  const group = { holdsRetention: 1, skipsTombstones: 1 };
+  const queue = await Queue.start(group, { keyTtlMs: 1_000, compactionMaxLagMs: 2_000 });
+  await queue.append("a", "delayed", { delayMs: 60_000 });
+  await queue.append("b", "at once");
+  await queue.append("c", "canceled", { delayMs: 60_000 });
+  await queue.topic.produce({
+    records: encodeRecords([{ key: encodeText("c"), isTombstone: true }]),
+  });
+  await queue.clock.advance(30_000);
+  assert.deepEqual(await expiredIn(machineOf(queue)), ["a", "b"]);
+  assert.deepEqual(await queue.drain(), ["at once"]);
+  await queue.clock.advance(31_000);
+  assert.deepEqual(await queue.drain(), ["delayed"]);
+  await queue.clock.advance(30_000);
+  const values = (await storedIn(machineOf(queue))).map(({ value }) => textOf(value));
+  assert.equal(values.join(""), "");
+  await queue.stop();
+});
+
+test("deadlines outlast a power cut and a restore that lacks the tombstones", async () => {
+  const queue = await Queue.start();
+  const before = await queue.capture();
+  await queue.topic.produce({
+    records: [timed("a", 1_000), timed("b", 5_000), timed("c", HOUR_MS)],
+  });
+  await queue.clock.advance(2_000);
+  await queue.restart(true);
+  await queue.clock.advance(4_000);
+  assert.deepEqual(await expiredIn(machineOf(queue)), ["a", "b"]);
+  for (const state of [await queue.capture(), before]) {
+    await queue.restore(state, 3);
+    await queue.clock.advance(1_000);
+    assert.deepEqual(await expiredIn(machineOf(queue)), ["a", "b"]);
+  }
+  await queue.stop();
+});
+
+test("a field with the number of ttl in a record of an earlier release ends no key", async () => {
+  const queue = await Queue.start();
+  const { raft } = queue.life.node.work.replicas.find("t");
+  await raft.propose({ ...APPEND, records: spansOf([timed("old", 1)]) }, { bytes: 100 });
+  await queue.topic.produce({ records: [timed("new", 1)] });
+  await queue.clock.advance(2_000);
+  await queue.restore(await queue.capture());
+  await queue.clock.advance(2_000);
+  assert.deepEqual(await expiredIn(machineOf(queue)), ["new"]);
+  await queue.stop();
+});
+
+test("a follower asks the leader, and a new leader continues the walk", async (t) => {
+  const cluster = await Several.three();
+  t.after(() => cluster.closeAll());
+  await cluster.create("t", { replicationFactor: 3 });
+  await cluster.until(() => cluster.isReplicated("t"));
+  await cluster.lead("t", "a");
+  const replicaOn = (name: string) => cluster.node(name).work.replicas.find("t");
+  const records = [timed("first", 2_000), timed("second", 20_000)];
+  await cluster.run(replicaOn("a").handle.produce({ records }));
+  const follower = replicaOn("b");
+  const pass = async () => {
+    await follower.handle.confirm();
+    await follower.handle.expiry.pass({ keys: [encodeText("first")], isPrefix: false });
+    return await expiredIn(follower.machine);
+  };
+  const walk = t.mock.method(replicaOn("a").handle.expiry, "advance", () => undefined);
+  const { wall } = cluster.server("b").life ?? assert.fail();
+  wall.offsetUs = 30 * SECOND_US;
+  assert.deepEqual(await cluster.run(pass()), []);
+  wall.offsetUs = -30 * SECOND_US;
+  await cluster.clock.advance(2_500);
+  assert.deepEqual(await cluster.run(pass()), ["first"]);
+  wall.offsetUs = 0;
+  walk.mock.restore();
+  await cluster.until(() => (follower.machine.state.deadlines?.beforeUs ?? 0) > 0);
+  cluster.kill("a");
+  await cluster.clock.advance(15_000);
+  assert.deepEqual(await expiredIn(follower.machine), ["first"]);
+  await cluster.clock.advance(4_000);
+  assert.deepEqual(await expiredIn(follower.machine), ["first", "second"]);
+});
+
+test("a key file omits the deadlines that are passed or superseded", () => {
+  const buffer = new SortedBuffer(0);
+  const entries = [
+    ["passed", 1],
+    ["renewed", 5],
+    ["renewed", 6],
+    ["unseen", 1],
+    ["open", 5],
+    ["open", 6],
+  ] as const;
+  for (const [offset, [name, second]] of entries.entries()) {
+    const key = encodeText(name);
+    buffer.add(1, key, 0, key.length, offset);
+    addDeadline(buffer, key, 0, key.length, offset, second * SECOND_US);
+  }
+  const label = { topicId: 1, first: 0, end: 6, lastTimeUs: 1, decidedEnd: 5, compactionMark: 0 };
+  const writer = writerOf(label, { beforeUs: 2 * SECOND_US, endOffset: 3 });
+  buffer.writeTo(writer, () => true);
+  writer.finish();
+  assert.equal(writer.valueCount, 2 * entries.length - 2);
+});
+
+test("deadlines are neither replicated nor restored below their feature level", () => {
+  const hasLevel = (level: number) => level <= LEVEL_FLOOR;
+  const commands = [
+    { ...APPEND, records: spansOf([timed("a", 1)]), hasTtl: true },
+    { kind: "walked-deadlines", beforeUs: 1, endOffset: 1 },
+  ] as const;
+  for (const command of commands)
+    assert.equal(refusalOfCommand(hasLevel, command)?.reason, "FEATURE_LEVEL_LOW");
+  const state = PartitionState.empty({ keyTtlMs: 1_000 });
+  assert.throws(() => needLevelOfState(hasLevel, state), { reason: "FEATURE_LEVEL_LOW" });
+});
