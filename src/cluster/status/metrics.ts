@@ -107,6 +107,10 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
     "Record IDs that the replicas on this server have in memory.",
     ({ topics }) => sumOf(topics, ({ handle }) => handle.deduplication?.ids ?? 0),
   ),
+  proglog_expired_keys_total: counter(
+    "Keys and HTTP streams that this server, as a topic leader, has deleted because they expired.",
+    ({ usage }) => usage.expiredKeys,
+  ),
   proglog_log_read_records_total: counter(
     "Records that this server has sent to readers, counted once per reader.",
     ({ usage }) => usage.readRecords,
@@ -481,6 +485,10 @@ const TOPICS = labelled<LocalReplica>(["topic"], {
   proglog_topic_delayed_removed_records_total: counter(
     "Delayed records that a trim, retention by size or a repair removed before they were due.",
     ({ machine }) => machine.state.delays.removedCount,
+  ),
+  proglog_topic_expiry_lag_seconds: largest(
+    "Time since the oldest deadline of a key that this server, as the leader, has yet to check or to expire.",
+    ({ handle }) => handle.expiry.lagUs / 1e6,
   ),
   proglog_topic_tails: gauge(
     "Client streams that are tailing the topic on this server, counted once for each partition.",
