@@ -86,6 +86,15 @@ const ERASURE_COLUMNS: Columns = {
   "Written, MB": figureColumn("writtenMb"),
 };
 
+const EXPIRY_COLUMNS: Columns = {
+  "Per second": figureColumn("perSecond"),
+  "CPU time, µs": figureColumn("serverUs"),
+  "CPU time, to that without": ratioColumn("serverUs", (workload, system) =>
+    workload.startsWith("renew") ? [[workload.replace("renew", "untimed"), system]] : [],
+  ),
+  "Memory, MB": figureColumn("memoryMb"),
+};
+
 /** Labels the workloads of some kinds. A workload is named like `tails` or `last-10000000`. */
 function labelsOf(kinds: Readonly<Record<string, (count: number) => string>>) {
   return (workload: string, title: string) => {
@@ -121,6 +130,15 @@ export function prefixTablesOf(results: Results): string {
       },
     ],
     ["Deleting one key", ERASURE_COLUMNS, { erase: size }],
+    [
+      "Keys with a time to live",
+      EXPIRY_COLUMNS,
+      {
+        untimed: (count: number) => `${size(count)} without one`,
+        renew: (count: number) => `${millions(count)} renewals`,
+        expire: (count: number) => `${millions(count)} keys expire at once`,
+      },
+    ],
   ] as const;
   return tables
     .flatMap(([heading, columns, kinds]) => figureTable(results, heading, columns, labelsOf(kinds)))

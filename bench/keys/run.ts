@@ -1,4 +1,5 @@
 /** Measures look-ups by key beside JetStream, and what the index costs a cluster. */
+
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { buildGenerator } from "../compare/generator.ts";
@@ -16,6 +17,7 @@ import { checkMachine, describeRun, select, settingsOf, warmUpOf } from "../comp
 import { type InstalledSystem, NATS, proglogSystem, type System } from "../compare/systems.ts";
 import { methodOf } from "../compare/tables.ts";
 import { withBench } from "../rpc/bench-directory.ts";
+import { EXPIRY_ROWS, measureExpiry } from "./expiry.ts";
 import {
   CONFIGURATIONS,
   measurePrefixes,
@@ -23,6 +25,7 @@ import {
   PREFIX_ROWS,
 } from "./prefixes.ts";
 import { PREFIXES_PATH, prefixTablesOf, RESULTS_PATH, tablesOf } from "./report.ts";
+import { Samples } from "./turns.ts";
 import {
   CONNECTIONS,
   GENERATOR,
@@ -34,12 +37,12 @@ import {
 const ROWS_BY_PART = new Map([
   ["look-ups", LOOK_UP_ROWS],
   ["cluster", ["cluster"]],
-  ["prefixes", PREFIX_ROWS],
+  ["prefixes", [...PREFIX_ROWS, ...EXPIRY_ROWS]],
 ]);
 
 const USAGE = `Usage: npm run bench -- keys [OPTIONS]
 
-Measures look-ups by key and reads by prefix, in about 50 minutes. It needs Linux, Go, and 12 GB of memory.
+Measures look-ups by key, reads by prefix and expiry, in about 70 minutes. It needs Linux, Go, and 12 GB of memory.
 
   --parts LIST            look-ups,cluster,prefixes
   --rows LIST             only these rows of the parts (default all)
@@ -50,6 +53,7 @@ Measures look-ups by key and reads by prefix, in about 50 minutes. It needs Linu
   --peer-millions N       JetStream and proglog-default get at most this many keys or records (default 10)
   --cluster-millions N    the keys on three servers (default 10)
   --prefix-millions LIST  the numbers of records under prefixes (default 10,100)
+  --expiry-millions N     the keys that expire, and ten times the keys that are renewed (default 10)
   --rounds N              the turns of each server (default 5)
   --seconds N             the time of a turn (default 4)
   --warm-up N             the seconds of load that proglog gets before each kind of read (default three turns)
@@ -74,6 +78,7 @@ function parseOptions() {
       "peer-millions": { type: "string", default: "10" },
       "cluster-millions": { type: "string", default: "10" },
       "prefix-millions": { type: "string", default: "10,100" },
+      "expiry-millions": { type: "string", default: "10" },
       rounds: { type: "string" },
       seconds: { type: "string" },
       "warm-up": { type: "string" },
@@ -185,7 +190,10 @@ async function main(options: Options): Promise<void> {
         : [];
     report(RESULTS_PATH, resultsOf(ofKeys, systems, notes), tablesOf);
     const ofPrefixes = hasAny(PREFIX_ROWS) ? await measurePrefixes(plan, prefixCases) : [];
-    report(PREFIXES_PATH, resultsOf(ofPrefixes, prefixSystems, []), prefixTablesOf);
+    const ofExpiry = new Samples();
+    await measureExpiry(plan, casesOf(prefixSystems, options["expiry-millions"]), ofExpiry);
+    const measured = [...ofPrefixes, ...ofExpiry.measurements];
+    report(PREFIXES_PATH, resultsOf(measured, prefixSystems, []), prefixTablesOf);
   });
 }
 

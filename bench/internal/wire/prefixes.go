@@ -1,16 +1,23 @@
 package wire
 
-import "google.golang.org/protobuf/encoding/protowire"
+import (
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
 
 const (
-	fieldDeletion      = 5  // Record
-	fieldSelectedKey   = 11 // ConsumeRequest, ConsumeStreamRequest
-	fieldDirection     = 12 // ConsumeRequest
-	fieldKeyIsPrefix   = 15 // ConsumeRequest, ConsumeStreamRequest
-	fieldResumeOffset  = 2  // ConsumeResponse
-	fieldKeyPrefix     = 2  // ListKeysRequest
-	fieldPageToken     = 4  // ListKeysRequest
-	fieldNextPageToken = 5  // ListKeysResponse
+	fieldDeletion      = 5    // Record
+	fieldTTL           = 1701 // Record
+	fieldSeconds       = 1    // Duration
+	fieldNanos         = 2    // Duration
+	fieldSelectedKey   = 11   // ConsumeRequest, ConsumeStreamRequest
+	fieldDirection     = 12   // ConsumeRequest
+	fieldKeyIsPrefix   = 15   // ConsumeRequest, ConsumeStreamRequest
+	fieldResumeOffset  = 2    // ConsumeResponse
+	fieldKeyPrefix     = 2    // ListKeysRequest
+	fieldPageToken     = 4    // ListKeysRequest
+	fieldNextPageToken = 5    // ListKeysResponse
 
 	newestFirst = 2
 )
@@ -18,6 +25,19 @@ const (
 // AppendTombstone adds a tombstone to a ProduceRequest.
 func AppendTombstone(request, key []byte) []byte {
 	return AppendBytes(request, fieldRecords, AppendNumber(AppendBytes(nil, fieldKey, key), fieldDeletion, 1))
+}
+
+// AppendTimed adds a record to a ProduceRequest. Its key expires unless ttl is 0.
+func AppendTimed(request, key, value []byte, ttl time.Duration) []byte {
+	record := AppendBytes(AppendBytes(make([]byte, 0, 128), fieldKey, key), fieldValue, value)
+	if ttl > 0 {
+		duration := AppendNumber(make([]byte, 0, 16), fieldSeconds, uint64(ttl/time.Second))
+		if nanos := ttl % time.Second; nanos > 0 {
+			duration = AppendNumber(duration, fieldNanos, uint64(nanos))
+		}
+		record = AppendBytes(record, fieldTTL, duration)
+	}
+	return AppendBytes(request, fieldRecords, record)
 }
 
 func appendPrefix(request, prefix []byte) []byte {

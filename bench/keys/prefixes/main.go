@@ -34,6 +34,8 @@ const (
 type store interface {
 	// append returns when the records from first to below end are stored.
 	append(ctx context.Context, first, end int, keyOf func(record int) key) error
+	// appendTimed is like append, for the keys of options.keyOf. They expire unless ttl is 0.
+	appendTimed(ctx context.Context, first, end int, ttl time.Duration) error
 	// last visits the values of the last count records of a prefix.
 	last(ctx context.Context, prefix, count int, visit func(value []byte)) error
 	// list visits the latest value of each key of a prefix.
@@ -63,6 +65,8 @@ type options struct {
 	driver.Options
 	mode            string
 	prefixes, tails int
+	ttl             time.Duration
+	until           int64
 }
 
 func (o options) keyOf(record int) key {
@@ -71,9 +75,11 @@ func (o options) keyOf(record int) key {
 
 func main() {
 	var o options
-	flag.StringVar(&o.mode, "mode", "last", "append, last, list or erase; histories, and then shallow, deep or long; ids or repeat")
+	flag.StringVar(&o.mode, "mode", "last", "append, last, list or erase; histories, and then shallow, deep or long; ids or repeat; timed or expired")
 	flag.IntVar(&o.prefixes, "prefixes", 1, "the number of prefixes")
 	flag.IntVar(&o.tails, "tails", 0, "tails of other prefixes that wait meanwhile (append)")
+	flag.DurationVar(&o.ttl, "ttl", 0, "the time to live (timed)")
+	flag.Int64Var(&o.until, "until", 0, "instead of -ttl, the deadline in milliseconds since 1970")
 	driver.Main(&o.Options, func(ctx context.Context) error { return run(ctx, o) })
 }
 
@@ -103,6 +109,8 @@ func run(ctx context.Context, o options) error {
 	switch o.mode {
 	case "append":
 		return appendBesideTails(ctx, s, o)
+	case "timed", "expired":
+		return runExpiry(ctx, s, o)
 	case "last":
 		const count = keysPerPrefix * recordsPerKey
 		return measure.Repeat(ctx, o.Inflight, o.Pids, reading(o, count, func(ctx context.Context, prefix int, visit func([]byte)) error {
