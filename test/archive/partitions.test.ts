@@ -278,6 +278,7 @@ test("consumer groups and settings that changed between two captures are the sam
       partitions: COUNT,
       retentionAgeMs: DAY_MS,
       eraseDeletedKeys: ERASE_AUTO,
+      removesTombstones: "",
     });
     const added = partition === 0 ? 0 : 2;
     assert.deepEqual(

@@ -43,7 +43,7 @@ export class TopicModel {
   constructor(name: string, id: number, settings: TopicSettings) {
     this.name = name;
     this.id = id;
-    this.settings = [{ eraseDeletedKeys: ERASE_AUTO, ...settings }];
+    this.settings = [{ eraseDeletedKeys: ERASE_AUTO, removesTombstones: "", ...settings }];
     this.hasRetention = settings.retentionBytes !== undefined;
   }
 
@@ -126,7 +126,11 @@ export class NodeModel {
       if (known?.id === info.id) continue;
       const asked = this.maybeCreated.get(info.name);
       assert.ok(asked !== undefined, `topic ${info.name} was never created`);
-      assert.deepEqual(info.settings, { eraseDeletedKeys: ERASE_AUTO, ...asked });
+      assert.deepEqual(info.settings, {
+        eraseDeletedKeys: ERASE_AUTO,
+        removesTombstones: "",
+        ...asked,
+      });
       this.topics.set(info.name, new TopicModel(info.name, info.id, asked));
     }
     this.maybeCreated.clear();

@@ -38,6 +38,7 @@ test("what was appended is there after a clean stop, which the next start neithe
   assert.deepEqual(second.node.topics.topic("other").info.settings, {
     retentionBytes: 7,
     eraseDeletedKeys: ERASE_AUTO,
+    removesTombstones: "",
   });
   assert.equal(second.node.identity.nodeId, first.node.identity.nodeId);
   await second.node.close();
@@ -189,6 +190,7 @@ test("what was neither checkpointed nor closed is applied again, once", async ()
   assert.deepEqual(second.node.topics.topic("made").info.settings, {
     retentionBytes: 9,
     eraseDeletedKeys: ERASE_AUTO,
+    removesTombstones: "",
   });
   await second.node.close();
 });

@@ -45,7 +45,11 @@ test("names, ids and settings decide which topic is meant, and errors say what i
   await refused(topics.update("missing", {}, []), "TOPIC_NOT_FOUND");
   await refused(topics.update("a", { retentionAgeMs: 5 }, []), "SETTING_INVALID");
   const changed = await topics.update("a", { retentionAgeMs: 5_000 }, ["retentionBytes"]);
-  assert.deepEqual(changed.settings, { retentionAgeMs: 5_000, eraseDeletedKeys: ERASE_AUTO });
+  assert.deepEqual(changed.settings, {
+    retentionAgeMs: 5_000,
+    eraseDeletedKeys: ERASE_AUTO,
+    removesTombstones: "",
+  });
   await stop(life);
 });
 

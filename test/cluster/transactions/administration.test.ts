@@ -89,6 +89,7 @@ test("a topic that forbids transactions lets only those continue that have recor
   assert.deepEqual(PartitionState.decode(state).settings, {
     transactions: 0,
     eraseDeletedKeys: ERASE_AUTO,
+    removesTombstones: "",
   });
 });
 
