@@ -8,6 +8,7 @@ import { KAFKA_CODES } from "../../src/base/kafka-errors.ts";
 import { AccessService, Action } from "../../src/gen/proglog/v1/access_service_pb.ts";
 import { BackupService } from "../../src/gen/proglog/v1/backup_service_pb.ts";
 import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
+import { ReadConsistency } from "../../src/gen/proglog/v1/record_pb.ts";
 import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { API_VERSIONS, METADATA } from "../../src/kafka/gen/messages.ts";
 import { ACCESS_RULES, type AccessRule } from "../../src/service/access/rules.ts";
@@ -121,6 +122,37 @@ test("a grant covers the partitions of exactly the topics that it names", async 
     }
   }
   await assert.rejects(cluster.createToken("part", [{ may: ["consume"], topic: "_Sales~1" }]));
+});
+
+test("only a ttl of one's own needs delete, and only manage sets key-ttl", async () => {
+  const { cluster } = matrix;
+  const topic = "expiring";
+  await cluster.admin(TopicService).createTopic({ topic, settings: { partitions: 2 } });
+  const secret = await cluster.createToken("device", [
+    { may: ["append"], topic },
+    { may: ["delete"], topic, key: "own/*" },
+  ]);
+  const update = { topic, settings: { keyTtl: { seconds: 3_600n } } };
+  await failsWith(cluster.client(TopicService, secret, 0).updateTopic(update), "ACCESS_DENIED");
+  await cluster.admin(TopicService).updateTopic(update);
+  const [own, foreign] = ["own/1", "foreign/1"].map((key) => ({ key: Buffer.from(key) }));
+  for (const server of [0, 1]) {
+    const log = cluster.client(LogService, secret, server);
+    await log.produce({ topic, records: [{ ...own, ttl: { seconds: 60n } }, { ...foreign }] });
+    // 0 would exempt the key from the topic's setting.
+    for (const seconds of [0n, 3_600n]) {
+      const records = [{ ...own }, { ...foreign, ttl: { seconds } }];
+      await failsWith(log.produce({ topic, records }), "ACCESS_DENIED");
+    }
+  }
+  const { records } = await cluster
+    .admin(LogService)
+    .consume({ topic, consistency: ReadConsistency.LINEARIZABLE });
+  const ttls = records.map(({ record }) => Number(record?.ttl?.seconds));
+  assert.deepEqual(
+    ttls.toSorted((left, right) => left - right),
+    [60, 60, 3_600, 3_600],
+  );
 });
 
 test("a cut shows nothing of the topics that its caller may not consume", async () => {

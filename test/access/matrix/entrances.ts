@@ -125,15 +125,20 @@ function ofKeyedRead(method: DescMethod): Entrance {
   return { ...entrance, name, narrow: ["read", "own"], partitioned: {} };
 }
 
-/** An append of a tombstone. */
-function ofDeletion(method: DescMethod): Entrance {
+/** The fields of a record that delete its key, now or later. */
+const DELETING_FIELDS = {
+  "a tombstone": { deletion: true },
+  "a ttl": { ttl: { seconds: 3_600n } },
+};
+
+function ofDeletion(method: DescMethod, [what, fields]: readonly [string, Fields]): Entrance {
   const entrance = ofMethod(method, (scene) => {
     const key = encodeText(scene.newKey());
-    const batch = { topic: scene.topic, records: [{ key, deletion: true }] };
+    const batch = { topic: scene.topic, records: [{ key, ...fields }] };
     return { ...batch, batches: [batch], appends: [batch] };
   });
   const narrow = entrance.narrow && (["delete", "own"] as const);
-  return { ...entrance, name: `${entrance.name} with a tombstone`, rule: "delete", narrow };
+  return { ...entrance, name: `${entrance.name} with ${what}`, rule: "delete", narrow };
 }
 
 /** The fields that select a prefix in each of {@link PREFIX_METHODS}. */
@@ -229,7 +234,9 @@ export const PREFIX_METHODS = [...KEY_METHODS, LogService.method.listKeys];
 /** Every method of every generated service, every verb of `/streams`, and every page that the server can serve. */
 export const ENTRANCES: readonly Entrance[] = [
   ...SERVICES.flatMap(({ methods }) => methods.map((method) => ofMethod(method))),
-  ...DELETING_METHODS.map(ofDeletion),
+  ...DELETING_METHODS.flatMap((method) =>
+    Object.entries(DELETING_FIELDS).map((one) => ofDeletion(method, one)),
+  ),
   ...KEY_METHODS.map(ofKeyedRead),
   ...PREFIX_METHODS.map((method) => ofPrefixRead(method)),
   ofOrderedList(),

@@ -1,4 +1,5 @@
 import { BACKLOG_ROWS } from "./backlog-rows.ts";
+import { EXPIRY_ROWS } from "./expiry-rows.ts";
 import { KAFKA_ROWS } from "./kafka-rows.ts";
 import { KAFKA_TRANSACTION_ROWS } from "./kafka-transaction-rows.ts";
 import { PAGE_ROWS } from "./page-rows.ts";
@@ -13,6 +14,7 @@ import { WHOLE_READ_ROWS } from "./whole-read-rows.ts";
 export const ROWS: readonly Row[] = [
   ...RPC_ROWS,
   ...PREFIX_ROWS,
+  ...EXPIRY_ROWS,
   ...WHOLE_KEY_ROWS,
   ...WHOLE_READ_ROWS,
   ...WHOLE_APPEND_ROWS,
