@@ -18,6 +18,7 @@
  *   --kafka       runs only the part of that model that tests Kafka's clients, with more faults
  *   --growth      runs only the part of that model that adds partitions
  *   --keys        runs only the part of that model that tests prefixes, lists and erasure, with corrupt and new replicas
+ *   --ttl         runs only the part of that model in which keys expire, with clocks that jump
  *   --queues      runs only the part of that model in which jobs fail, crash their workers or cannot be decoded
  *   --settings    runs only the part of that model that draws all settings, and checks retention and compaction
  *   --transactions  runs only the part of that model that tests transactions, with faults at their steps
@@ -55,6 +56,7 @@ const { values: options } = parseArgs({
     product: { type: "boolean" },
     settings: { type: "boolean" },
     keys: { type: "boolean" },
+    ttl: { type: "boolean" },
     queues: { type: "boolean" },
     growth: { type: "boolean" },
     transactions: { type: "boolean" },
@@ -111,6 +113,7 @@ const { runSeed } = await import("../../test/system/sim/sim.ts");
 const isKafkaOnly = options.kafka === true;
 const isGrowthOnly = options.growth === true;
 const isKeysOnly = options.keys === true;
+const isTtlOnly = options.ttl === true;
 const isQueuesOnly = options.queues === true;
 const isSettingsOnly = options.settings === true;
 const isTransactionsOnly = options.transactions === true;
@@ -136,6 +139,7 @@ const isProduct =
   isKafkaOnly ||
   isGrowthOnly ||
   isKeysOnly ||
+  isTtlOnly ||
   isQueuesOnly ||
   isSettingsOnly ||
   isTransactionsOnly ||
@@ -195,6 +199,7 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
     isKafkaOnly,
     isGrowthOnly,
     isKeysOnly,
+    isTtlOnly,
     isQueuesOnly,
     isSettingsOnly,
     isTransactionsOnly,
@@ -213,7 +218,7 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
 
 if (isProduct && options.mutant !== undefined) {
   process.stderr.write(
-    "Cannot use --mutant with --product, --kafka, --growth, --keys, --queues, --settings, --transactions, --minority, --overload or --archive: mutants belong to the model of replication\n",
+    "Cannot use --mutant with --product, --kafka, --growth, --keys, --ttl, --queues, --settings, --transactions, --minority, --overload or --archive: mutants belong to the model of replication\n",
   );
   process.exit(2);
 }

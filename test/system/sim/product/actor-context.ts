@@ -89,8 +89,8 @@ export class ActorContext {
   kafkaSlowness = 4;
   /** When the last fault of a server was repaired. Infinite while one is active. */
   healthySinceUs = 0;
-  /** The repair of a corrupt record, which needs a peer. No server fails before it has ended. */
-  recordRepair: Promise<unknown> | undefined;
+  /** No server fails before this has ended, such as the repair of a corrupt record, which needs a peer. */
+  beforeServerFault: Promise<unknown> | undefined;
   /** Real I/O that is in progress. The clock stands until it is done. */
   realWork: Promise<unknown> | undefined;
   readonly #random: () => number;

@@ -2,6 +2,7 @@ import type { Feature } from "./actor-context.ts";
 import { archiveAttacks } from "./actors/archive-attacks.ts";
 import { BACKUPS } from "./actors/backups.ts";
 import { CHARTS } from "./actors/charts.ts";
+import { CLOCK_JUMPS } from "./actors/clock-jumps.ts";
 import { CONDITIONS } from "./actors/conditions.ts";
 import { CUTS } from "./actors/cuts.ts";
 import { DELAYS } from "./actors/delays.ts";
@@ -17,8 +18,11 @@ import { KAFKA_FAIL_OVERS } from "./actors/kafka-fail-overs.ts";
 import { KAFKA_CLASSIC_GROUP, KAFKA_CONSUMER_GROUP } from "./actors/kafka-groups.ts";
 import { KAFKA_OPERATOR } from "./actors/kafka-operator.ts";
 import { KAFKA_PRODUCERS } from "./actors/kafka-producers.ts";
+import { KEY_DELETIONS } from "./actors/key-deletions.ts";
 import { KEY_STREAMS } from "./actors/key-streams.ts";
+import { KEY_TTLS } from "./actors/key-ttls.ts";
 import { LEADERSHIP } from "./actors/leadership.ts";
+import { LOCKS } from "./actors/locks.ts";
 import { MOVES } from "./actors/moves.ts";
 import { OPERATOR } from "./actors/operator.ts";
 import { KAFKA_PIPELINE, NATIVE_PIPELINE } from "./actors/pipelines.ts";
@@ -54,6 +58,9 @@ export const FEATURES: readonly Feature[] = [
   TRANSACTIONS,
   DELAYS,
   SCHEDULES,
+  LOCKS,
+  KEY_TTLS,
+  KEY_DELETIONS,
   groups({ hasShareMember: true }),
   READERS,
   KEY_STREAMS,
@@ -89,8 +96,15 @@ export const TRANSACTION_FEATURES: readonly Feature[] = [
 /** The features of a run that spends its time on prefixes, lists and erasure. No import could read its corrupt files. */
 export const KEY_FEATURES: readonly Feature[] = [
   ...[FAULTS, LEADERSHIP, FIXED_TOPICS, REPLICA_FAULTS],
-  ...[PRODUCERS, CONDITIONS, STREAMS, TRANSACTIONS, DELAYS, groups({ hasShareMember: true })],
-  ...[KEY_STREAMS, KAFKA_CONSUMERS, BACKUPS, restores({ replacesTopics: false })],
+  ...[PRODUCERS, CONDITIONS, STREAMS, TRANSACTIONS, DELAYS],
+  ...[LOCKS, KEY_TTLS, KEY_DELETIONS, groups({ hasShareMember: true })],
+  ...[READERS, KEY_STREAMS, KAFKA_CONSUMERS, BACKUPS, restores({ replacesTopics: false })],
+];
+
+/** The features of a run in which keys expire while clocks jump. The other actors rely on correct clocks. */
+export const TTL_FEATURES: readonly Feature[] = [
+  ...[FAULTS, LEADERSHIP, FIXED_TOPICS, CLOCK_JUMPS],
+  ...[LOCKS, KEY_TTLS],
 ];
 
 /** The features of a run with bad jobs. Its checks need a topic that is never replaced. */

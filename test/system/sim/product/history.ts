@@ -1,10 +1,14 @@
+import { durationMs } from "@bufbuild/protobuf/wkt";
 import type { LogRecord } from "proglog";
 import {
   partitionName,
   partitionOfKey,
   STREAM_STATE_PREFIX,
 } from "../../../../src/base/partitions.ts";
-import type { Record as WireRecord } from "../../../../src/gen/proglog/v1/record_pb.ts";
+import {
+  DeletionCause,
+  type Record as WireRecord,
+} from "../../../../src/gen/proglog/v1/record_pb.ts";
 import { Entries } from "./entries.ts";
 
 /** A tombstone has no value, so this header identifies it. */
@@ -23,6 +27,9 @@ export interface Entry {
   readonly isDeletion: boolean;
   /** The tombstone is marked as erasing. The ledger checks that against its sender. */
   readonly erases?: boolean;
+  /** Only the server's own tombstones have it. They have no id. */
+  readonly cause?: "DeleteKeys" | "expiry";
+  readonly ttlMs?: number;
   /** Consumer groups get the record as a copy, when it is due. */
   readonly isDelayed?: boolean;
   /** For the copy of a delayed record: the offset of that record. */
@@ -33,6 +40,7 @@ export interface Entry {
   readonly isUnrestored?: boolean;
   /** When its partition committed it, if it had been open before. */
   readonly committedUs?: number;
+  readonly abortedUs?: number;
 }
 
 /** The state of a topic besides its records. */
@@ -52,16 +60,21 @@ export interface Moment {
   readonly compactedTo: number;
   /** How many records at its end compaction must leave alone. Infinite while compaction is off. */
   readonly protectedCount: number;
+  readonly keyTtlMs?: number;
   /** The setting `erase-deleted-keys` is `on` or `auto`. */
   readonly erasesKeys: boolean;
   /** It is `on`. */
   readonly erasesAll: boolean;
-  /** Each committed tombstone below this offset that is marked has erased the earlier records of its key. */
+  /** Each marked tombstone of `DeleteKeys` below this offset has erased the earlier records of its key. */
   readonly erasedTo: number;
+  /** Below this offset, so have all committed tombstones that are marked. */
+  readonly markedTo: number;
   /** Below this offset, so have the unmarked ones. */
   readonly unmarkedTo: number;
   /** The tombstones at these offsets are exceptions, because their keys had unfinished jobs. */
   readonly postponed: readonly number[];
+  /** The tombstones below this offset may have left the topic after their erasure, without compaction. */
+  readonly leftTo: number;
 }
 
 const EMPTY: Moment = {
@@ -75,8 +88,10 @@ const EMPTY: Moment = {
   erasesKeys: false,
   erasesAll: false,
   erasedTo: 0,
+  markedTo: 0,
   unmarkedTo: 0,
   postponed: [],
+  leftTo: 0,
 };
 
 /** What is fixed when a topic is created. */
@@ -125,10 +140,16 @@ export class TopicHistory {
   plainlyCompactedTo = 0;
   /** For a restored topic: its archive may lack what the tombstones below this offset have erased in its source. */
   sourceErasedTo = 0;
+  sourceMarkedTo = 0;
   sourceUnmarkedTo = 0;
+  sourceLeftTo = 0;
   /** The unmarked tombstones below this offset may erase under a weaker setting, because a restore's source had `on`. */
   promisedUnmarkedTo = 0;
   retentionMs = 0;
+  /** Its leader may be this wrong about the clocks of its peers. */
+  clockErrorUs = 0;
+  /** The lowest value that `tombstone-retention` has had. */
+  tombstoneRetentionMs = Number.POSITIVE_INFINITY;
   /** It was created with Kafka's `LogAppendTime`. */
   showsAppendTime = false;
   /** Each value that the setting `maxRecordBytes` has had. */
@@ -279,6 +300,8 @@ export class TopicHistory {
   inheritRemovals(source: TopicHistory, endOffset: number): void {
     this.isCompacted ||= source.isCompacted;
     this.sourceErasedTo = Math.min(source.erasedToMax, endOffset);
+    this.sourceMarkedTo = Math.min(source.markedToMax, endOffset);
+    this.sourceLeftTo = Math.min(source.leftToMax, endOffset);
     this.sourceUnmarkedTo = Math.min(source.unmarkedToMax, endOffset);
     this.promisedUnmarkedTo = source.hasErasedAll
       ? endOffset
@@ -299,6 +322,20 @@ export class TopicHistory {
     return Math.max(this.now.erasedTo, this.sourceErasedTo);
   }
 
+  get markedToMax(): number {
+    return Math.max(this.now.markedTo, this.sourceMarkedTo);
+  }
+
+  get leftToMax(): number {
+    return Math.max(this.now.leftTo, this.sourceLeftTo);
+  }
+
+  /** Whether it is a tombstone that compaction or the end of `tombstone-retention` may have removed. */
+  mayHaveLeft(entry: Entry): boolean {
+    if (this.isCompacted) return entry.isDeletion;
+    return entry.offset < this.leftToMax && isErasing(entry, this.unmarkedToMax);
+  }
+
   get unmarkedToMax(): number {
     return Math.max(this.now.unmarkedTo, this.sourceUnmarkedTo);
   }
@@ -308,21 +345,30 @@ export class TopicHistory {
     { offset, originalOffset = offset, key }: Entry,
     endOffset: number,
     unmarkedTo: number,
+    markedTo = endOffset,
     postponed: readonly number[] = [],
   ): boolean {
     return this.between(originalOffset + 1, endOffset).some(
       (later) =>
-        later.key === key && isErasing(later, unmarkedTo) && !postponed.includes(later.offset),
+        later.key === key &&
+        isErasing(later, unmarkedTo, markedTo) &&
+        !postponed.includes(later.offset),
     );
   }
 
+  /** Whether any committed tombstone of its key follows the record. */
+  hasTombstoneAfter(entry: Entry): boolean {
+    return this.#isDeletedBelow(entry, Infinity, Infinity);
+  }
+
   /** Whether that erasure must remove the record. */
-  mustBeErased(entry: Entry, { erasedTo, unmarkedTo, postponed }: Erased): boolean {
+  mustBeErased(entry: Entry, { erasedTo, markedTo, unmarkedTo, postponed }: Erased): boolean {
     const after = Math.max(entry.originalOffset ?? entry.offset, this.plainlyCompactedTo - 1);
     return this.#isDeletedBelow(
       { ...entry, originalOffset: after },
       erasedTo,
       unmarkedTo,
+      markedTo,
       postponed,
     );
   }
@@ -342,15 +388,18 @@ export class TopicHistory {
 
   /** Whether an erasure may have removed the record when the topic ended at `endOffset`. */
   mayBeErased(entry: Entry, endOffset = this.erasedToMax): boolean {
-    return this.#isDeletedBelow(entry, Math.min(endOffset, this.erasedToMax), this.unmarkedToMax);
+    const end = Math.min(endOffset, this.erasedToMax);
+    return this.#isDeletedBelow(entry, end, this.unmarkedToMax, this.markedToMax);
   }
 
   /** Whether compaction or an erasure may have removed the record when the topic ended at `endOffset`. */
   mayBeRemoved(entry: Entry, endOffset: number): boolean {
-    const { offset, key, isDeletion } = entry;
-    if (this.mayBeErased(entry, endOffset)) return true;
-    if (!this.isCompacted || key === "") return false;
-    return isDeletion || this.between(offset + 1, endOffset).some((later) => later.key === key);
+    const { offset, key } = entry;
+    if (key === "") return false;
+    if (this.mayBeErased(entry, endOffset) || this.mayHaveLeft(entry)) return true;
+    return (
+      this.isCompacted && this.between(offset + 1, endOffset).some((later) => later.key === key)
+    );
   }
 
   toString(): string {
@@ -358,7 +407,7 @@ export class TopicHistory {
   }
 }
 
-export type Erased = Pick<Moment, "erasedTo" | "unmarkedTo" | "postponed">;
+export type Erased = Pick<Moment, "erasedTo" | "markedTo" | "unmarkedTo" | "postponed">;
 
 /** How far a topic is erased once all tombstones that its setting lets erase have done so. */
 export function dueErasure({
@@ -366,23 +415,35 @@ export function dueErasure({
   erasesAll,
   nextOffset,
   erasedTo,
+  markedTo,
   unmarkedTo,
   postponed,
 }: Moment): Erased {
   return {
     erasedTo: erasesKeys ? nextOffset : erasedTo,
+    markedTo: erasesKeys ? nextOffset : markedTo,
     unmarkedTo: erasesAll ? nextOffset : unmarkedTo,
     postponed,
   };
 }
 
-export function isErasing({ isDeletion, erases, offset }: Entry, unmarkedTo: number): boolean {
-  return isDeletion && (erases === true || offset < unmarkedTo);
+export function isErasing(
+  { isDeletion, erases, cause, offset }: Entry,
+  unmarkedTo: number,
+  markedTo = Number.POSITIVE_INFINITY,
+): boolean {
+  const isDue = offset < markedTo || cause === "DeleteKeys";
+  return isDeletion && ((erases === true && isDue) || offset < unmarkedTo);
 }
 
 /** Whether it is the state of an HTTP stream, or the mark of a closed one's end. */
 export function isStreamRecord({ key, content }: Entry): boolean {
   return key.startsWith(STREAM_STATE_PREFIX) || content === "stream-closed";
+}
+
+/** What tells a record from the others of its topic. */
+export function idOf({ content, key, offset }: Entry): string {
+  return content.match(RECORD_IDS) === null ? `${key} at ${offset}` : content;
 }
 
 export function describe({ offset, key, content, isDeletion }: Entry): string {
@@ -404,7 +465,7 @@ export function fromWire(
   timeUs: number | bigint,
   record: WireFields | undefined,
 ): Entry {
-  const [header] = record?.headers ?? [];
+  const header = record?.headers.find(({ name }) => name !== "proglog-writer");
   const label = header?.name === ID_HEADER ? text(header.value) : header?.name;
   return {
     offset: Number(offset),
@@ -413,10 +474,14 @@ export function fromWire(
     content: text(record?.value) || (label ?? ""),
     isDeletion: record?.deletion === true,
     ...(record?.erases && { erases: true }),
+    ...(record?.deletionCause === DeletionCause.DELETE_KEYS && { cause: "DeleteKeys" }),
+    ...(record?.deletionCause === DeletionCause.EXPIRY && { cause: "expiry" }),
+    ...(record?.ttl && { ttlMs: durationMs(record.ttl) }),
     isDelayed: record?.headers.some(({ name }) => name === "proglog-not-before") === true,
   };
 }
 
-interface WireFields extends Pick<WireRecord, "key" | "value" | "deletion" | "erases"> {
+interface WireFields extends Pick<WireRecord, "key" | "value" | "deletion" | "erases" | "ttl"> {
+  readonly deletionCause?: DeletionCause;
   readonly headers: readonly { readonly name: string; readonly value: Uint8Array }[];
 }

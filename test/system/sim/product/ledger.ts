@@ -1,6 +1,7 @@
 import type { Clock } from "../../../../src/base/environment.ts";
 import { partitionOfKey } from "../../../../src/base/partitions.ts";
 import { describe, type Entry, RECORD_IDS, type TopicHistory } from "./history.ts";
+import { findEarlyExpiry } from "./keys/deadlines.ts";
 import type { Witness } from "./witness.ts";
 
 /** A record that an actor has sent, and what the actor was told about it. */
@@ -10,6 +11,8 @@ export interface Sent {
   readonly key: string;
   readonly isDeletion: boolean;
   readonly sentUs: number;
+  /** Its own `ttl`. */
+  ttlMs?: number;
   /** A Kafka producer has sent it. */
   isFromKafka?: true;
   /** A library or the CLI selects its partition. It also copies a tombstone to the others that have the key. */
@@ -20,12 +23,24 @@ export interface Sent {
   condition?: (topic: TopicHistory, offset: number) => string | undefined;
 }
 
+/** A call of `DeleteKeys`. */
+interface Deletion {
+  readonly topic: string;
+  covers(key: string): boolean;
+  /** It has no effect on later records. */
+  readonly untilUs: number;
+}
+
+/** A leader may apply a setting this much later than the witness sees it. */
+const SETTING_LAG_US = 2_000_000;
+
 /** Checks that an acknowledged record is stored exactly once, a refused one never, and any other at most once. */
 export class Ledger {
   /** Names of topics that `log import` fills. They get records that were sent to other topics. */
   readonly imported = new Set<string>();
   /** By the ID of a delayed record: the earliest time at which it may be released. */
   readonly dueUs = new Map<string, number>();
+  readonly deletions: Deletion[] = [];
   readonly #sent = new Map<string, Sent>();
   readonly #stored = new Map<string, string>();
   /** Of tombstones. A client appends them before the original, which may then fail. */
@@ -97,7 +112,29 @@ export class Ledger {
     if (place !== undefined) this.#report(`Record ${sent.id} was refused, and is ${place}`);
   }
 
+  hasOwnTtl({ content }: Entry): boolean {
+    return this.#sent.get(content)?.ttlMs !== undefined;
+  }
+
+  /** Whether `DeleteKeys` may have canceled the job. It also does that for a key that has a tombstone already. */
+  mayBeCanceled(topic: TopicHistory, job: Entry): boolean {
+    const original = topic.entries.get(job.originalOffset ?? job.offset) ?? job;
+    return !job.isDeletion && this.#isRequested(topic, original) && topic.hasTombstoneAfter(job);
+  }
+
+  #isRequested({ whole }: TopicHistory, { key, timeUs }: Entry): boolean {
+    return this.deletions.some(
+      (one) => one.topic === whole.name && one.covers(key) && timeUs <= one.untilUs,
+    );
+  }
+
   #appended(topic: TopicHistory, entry: Entry): void {
+    const sentUsOf = ({ content }: Entry) => this.#sent.get(content)?.sentUs ?? 0;
+    const early = findEarlyExpiry(topic, entry, sentUsOf);
+    if (early !== undefined) this.#report(`${topic} ${early}`);
+    if (entry.cause === "DeleteKeys" && !this.#isRequested(topic, entry))
+      this.#report(`${topic} has appended ${describe(entry)}, which no DeleteKeys has covered`);
+    if (entry.cause !== undefined) return;
     // Servers write the state and the end of an HTTP stream themselves.
     const isOfServer =
       entry.content.match(RECORD_IDS) === null && /^(\{|stream-)/.test(entry.content);
@@ -115,7 +152,7 @@ export class Ledger {
   }
 
   #problemOf(topic: TopicHistory, entry: Entry, isCopy: boolean): string | undefined {
-    const { content, key, isDeletion, offset, erases = false, isDelayed } = entry;
+    const { content, key, isDeletion, offset, erases = false } = entry;
     const sent = this.#sent.get(content);
     if (sent?.topic !== topic.whole.name || sent.key !== key || sent.isDeletion !== isDeletion) {
       return "which nobody has sent";
@@ -123,8 +160,11 @@ export class Ledger {
     if (sent.outcome === "refused" && !isCopy) return "which was refused";
     if (erases && sent.isFromKafka) return "which erases although it is Kafka's null value";
     const hasAlwaysErased = topic.moments.every(({ erasesKeys }) => erasesKeys);
-    const isOwnDeletion = isDeletion && !sent.isFromKafka && !isDelayed && !this.dueUs.has(content);
+    const isOwnDeletion = isDeletion && !sent.isFromKafka;
     if (isOwnDeletion && hasAlwaysErased && !erases) return "which does not erase its key";
+    const ttlsMs = ttlsMsOf(topic, sent);
+    if (!ttlsMs.includes(entry.ttlMs ?? 0))
+      return `whose ttl is ${entry.ttlMs} ms, expected ${ttlsMs.join(" or ")}`;
     // A retry may reach a later topic of the same name. It is a duplicate only if that topic has the record too.
     // After a growth, the original of a tombstone may belong to a partition that has its copy.
     const isSame = (one: Entry) => one.content === content && this.#copies.has(one) === isCopy;
@@ -134,4 +174,12 @@ export class Ledger {
     if (other !== undefined && !isCopy) return `which ${other} has too`;
     return sent.condition?.(topic, offset);
   }
+}
+
+/** The values that the field `ttl` may have where the record is stored. 0 stands for none. */
+function ttlsMsOf(topic: TopicHistory, { key, isDeletion, ttlMs, sentUs }: Sent): number[] {
+  if (ttlMs !== undefined || isDeletion || key === "") return [ttlMs ?? 0];
+  const sinceUs = sentUs - SETTING_LAG_US;
+  const moments = [topic.before(sinceUs), ...topic.moments.filter((one) => one.timeUs >= sinceUs)];
+  return [...new Set(moments.map(({ keyTtlMs = 0 }) => keyTtlMs))];
 }

@@ -141,6 +141,7 @@ function compare(
     }
     const erasedMin = {
       erasedTo: Math.min(earliest?.erasedTo ?? 0, nextOffset),
+      markedTo: Math.min(earliest?.markedTo ?? 0, nextOffset),
       unmarkedTo: Math.min(earliest?.unmarkedTo ?? 0, nextOffset),
       postponed: earliest?.postponed ?? [],
     };

@@ -19,6 +19,7 @@ import {
   KEY_FEATURES,
   QUEUE_FEATURES,
   TRANSACTION_FEATURES,
+  TTL_FEATURES,
 } from "./features.ts";
 import { type MinorityOptions, minorityFeatures } from "./minority/features.ts";
 import { type Overload, overload } from "./overload/feature.ts";
@@ -56,6 +57,8 @@ export interface ProductOptions {
   readonly isGrowthOnly?: boolean;
   /** Runs only {@link KEY_FEATURES}. */
   readonly isKeysOnly?: boolean;
+  /** Runs only {@link TTL_FEATURES}. */
+  readonly isTtlOnly?: boolean;
   /** Runs only {@link QUEUE_FEATURES}. */
   readonly isQueuesOnly?: boolean;
   /** Runs only {@link TRANSACTION_FEATURES}. */
@@ -183,6 +186,7 @@ function featuresOf(
   if (options.attacks !== undefined) return archiveFeatures(options.attacks);
   if (options.isSettingsOnly) return [drawnSettings({ hasKeyFeatures: seed % 2 === 0 })];
   if (options.isKeysOnly) return KEY_FEATURES;
+  if (options.isTtlOnly) return TTL_FEATURES;
   if (options.isQueuesOnly) return QUEUE_FEATURES;
   if (options.isKafkaOnly) return KAFKA_FEATURES;
   if (options.isTransactionsOnly) return TRANSACTION_FEATURES;

@@ -45,10 +45,11 @@ export function newRecords(
   topic: string,
   countMax: number,
   keys = world.keys,
+  tombstonePart = 0.25,
 ): Sent[] {
   return Array.from({ length: world.integer(1, countMax) }, () => {
     const key = world.chance(0.1) ? "" : world.pick(keys);
-    return world.ledger.add(topic, key, key !== "" && world.chance(0.25));
+    return world.ledger.add(topic, key, key !== "" && world.chance(tombstonePart));
   });
 }
 
@@ -85,7 +86,11 @@ export async function createTopic(
   const kafkaConfigs = showsAppendTime ? ["message.timestamp.type=LogAppendTime"] : [];
   const settings = {
     ...STANDING[like as keyof typeof STANDING],
-    ...(world.drawKeySettings && { ...world.drawKeySettings(), compactionMaxLag: seconds(2) }),
+    ...(world.drawKeySettings && {
+      ...world.drawKeySettings(),
+      compactionMaxLag: seconds(2),
+      deletionRetention: seconds(1),
+    }),
     ...(world.chance(0.5) && { compression: true }),
     ...(partitions > 1 && { partitions }),
     ...(isByClient && { partitioning: Partitioning.CLIENT }),

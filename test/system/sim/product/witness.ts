@@ -17,6 +17,9 @@ import { erasureOf } from "./keys/applied-erasure.ts";
 /** Topics with this prefix are too large for a history. Their actors check them. */
 export const UNWATCHED_PREFIX = "bulk-";
 
+/** Servers measure their peers' clocks through links with uneven delays. */
+const CLOCK_ERROR_US = 20_000;
+
 const READ_LIMITS = { recordsMax: 10_000, bytesMax: 2 ** 24 };
 
 interface Watched {
@@ -93,6 +96,7 @@ export class Witness {
     const whole = partitioned ?? { id, name, partitionCount: 1, isByKey: true };
     for (const topic of TopicHistory.allOf(whole, this.#cluster.clock.wallUs())) {
       topic.initialOffset = firstOffsetOf(entry);
+      topic.clockErrorUs = this.#cluster.machines.length > 1 ? CLOCK_ERROR_US : 0;
       topic.isRestoring = machine.state.isRestoring;
       this.#watched.set(topic.id, { topic, index: -1, isReading: false });
     }
@@ -161,6 +165,10 @@ export class Witness {
     if (!isAtWork)
       topic.plainlyCompactedTo = Math.max(topic.plainlyCompactedTo, moment.compactedTo);
     topic.retentionMs = effectiveSettings.retentionAgeMs;
+    topic.tombstoneRetentionMs = Math.min(
+      topic.tombstoneRetentionMs,
+      effectiveSettings.deletionRetentionMs,
+    );
     topic.showsAppendTime = effectiveSettings["message.timestamp.type"] === "LogAppendTime";
     topic.recordLimits.add(effectiveSettings.maxRecordBytes);
     const records = decide(topic, written, hidden, moment);
@@ -182,6 +190,7 @@ export class Witness {
       if (firstOffset < topic.now.firstOffset || nextOffset < topic.now.nextOffset)
         this.#report(`The offsets of ${topic} went back, to ${firstOffset} and ${nextOffset}`);
       if (moment.erasedTo !== topic.now.erasedTo) this.#checkErasure(topic, moment);
+      if (moment.leftTo > topic.now.leftTo) this.#checkLeaving(topic, moment);
       const isPromised =
         moment.unmarkedTo > topic.now.unmarkedTo && moment.unmarkedTo <= topic.promisedUnmarkedTo;
       if (moment.unmarkedTo !== topic.now.unmarkedTo && !topic.hasErasedAll && !isPromised)
@@ -212,6 +221,15 @@ export class Witness {
     if (!topic.hasErasedKeys && erasedTo > firstOffset) this.#report(`${what} without the setting`);
     else if (erasedTo < topic.now.erasedTo || erasedTo > nextOffset)
       this.#report(`${what}, expected ${topic.now.erasedTo} to ${nextOffset}`);
+  }
+
+  /** A tombstone stays for `tombstone-retention` after its erasure. */
+  #checkLeaving(topic: TopicHistory, moment: Moment): void {
+    const { markedTo } = topic.moments.findLast(
+      ({ timeUs }) => timeUs <= moment.timeUs - topic.tombstoneRetentionMs * 1_000,
+    ) ?? { markedTo: 0 };
+    if (moment.leftTo > markedTo && !this.#cluster.hasHadWrongClock)
+      this.#report(`${topic} has removed the tombstones below offset ${moment.leftTo} too early`);
   }
 
   /** Only a trim that an operator has requested, or the topic's retention, may move its start. */
@@ -255,7 +273,7 @@ function decide(
     if (hidden.get(offset) === "open native") topic.nativeOffsets.add(offset);
     if (offset < firstOffset || hidden.get(offset)?.startsWith("open")) continue;
     topic.undecided.delete(offset);
-    if (hidden.has(offset)) topic.aborted.set(offset, entry);
+    if (hidden.has(offset)) topic.aborted.set(offset, { ...entry, abortedUs: timeUs });
     else
       committed.push(offset < topic.now.logEndOffset ? { ...entry, committedUs: timeUs } : entry);
   }
@@ -283,6 +301,8 @@ function momentOf({ state, effectiveSettings }: LocalReplica["machine"], timeUs:
     holders,
     compactedTo: state.compaction.endOffset,
     protectedCount: compaction === 0 ? Number.POSITIVE_INFINITY : conflictWindowRecords,
+    keyTtlMs: effectiveSettings.keyTtlMs,
+    leftTo: state.tombstoneRemoval.removed.before,
     ...erasureOf(state),
   };
 }

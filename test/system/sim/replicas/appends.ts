@@ -1,7 +1,17 @@
-import { encodeRecords } from "../../../../src/topics/records/record.ts";
+import { CAUSE_DELETE_KEYS } from "../../../../src/topics/records/deletion-cause.ts";
+import { encodeRecords, type RecordFields } from "../../../../src/topics/records/record.ts";
 import type { ProduceBatch } from "../../../../src/topics/topics.ts";
 import { keptBatch } from "../../../support/stored-batches.ts";
 import type { Turn } from "./turn.ts";
+
+/** Finds the texts with which the values begin. No two records have the same. */
+export function valuesIn(bytes: Uint8Array): string[] {
+  return (
+    Buffer.from(bytes)
+      .toString("latin1")
+      .match(/<value \d+>/g) ?? []
+  );
+}
 
 /** Appends a batch with any combination of features that the product allows. */
 export function append(turn: Turn): Promise<unknown> {
@@ -76,11 +86,13 @@ function unchangedKeys(turn: Turn) {
 
 function drawRecords(turn: Turn) {
   const { draw } = turn;
-  const records = Array.from({ length: draw.scaled(1, 6) }, () => {
+  const records = Array.from({ length: draw.scaled(1, 6) }, (): RecordFields => {
     const bytes = turn.uses("large records") ? draw.scaled(100, 6_000) : 0;
-    const value = Buffer.from(`${turn.unique()}`.padEnd(bytes, "."));
+    const value = Buffer.from(`<value ${turn.unique()}>`.padEnd(bytes, "."));
     if (draw.chance(0.05)) return { value };
-    return draw.chance(0.1) ? { key: turn.key(), isTombstone: true } : { key: turn.key(), value };
+    if (draw.chance(0.9)) return { key: turn.key(), value };
+    const cause = turn.isCurrent && draw.chance(0.4) ? CAUSE_DELETE_KEYS : undefined;
+    return { key: turn.key(), isTombstone: true, cause };
   });
   return encodeRecords(records);
 }
@@ -89,7 +101,7 @@ function storedRecords(turn: Turn) {
   const count = turn.draw.integer(2, 12);
   const records = Array.from({ length: count }, () => ({
     key: turn.key().toString(),
-    value: `${turn.unique()}`.padEnd(4_200 / count, "."),
+    value: `<value ${turn.unique()}>`.padEnd(4_200 / count, "."),
   }));
   const tombstones = turn.draw.chance(0.3) ? [{ key: turn.key().toString(), value: null }] : [];
   return keptBatch([...records, ...tombstones], turn.draw.chance(0.8)).records;

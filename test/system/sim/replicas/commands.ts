@@ -1,6 +1,7 @@
 /* One generator for each kind of replicated command. A new kind does not compile until it has one. */
 import { AbortSource } from "../../../../src/base/abortable.ts";
 import { ERASE_AUTO, ERASE_OFF, ERASE_ON } from "../../../../src/base/setting-definitions.ts";
+import { isTrimHeld } from "../../../../src/cluster/maintenance/trim-hold.ts";
 import { nextEnd } from "../../../../src/topics/cleanup/compaction-plan.ts";
 import { type GroupSettings, ORDER_TOTAL } from "../../../../src/topics/definitions/settings.ts";
 import { nextErasedEnd } from "../../../../src/topics/erasure/aborted-eraser.ts";
@@ -17,6 +18,7 @@ import {
 } from "../../../../src/topics/state/erasure-point.ts";
 import type { TransactionCommand } from "../../../../src/topics/transactions/commands.ts";
 import { append, appendDelayed, openProducer } from "./appends.ts";
+import type { PlacedReplica } from "./cluster.ts";
 import { drawGroupSettings, drawTopicChanges } from "./settings.ts";
 import type { Turn } from "./turn.ts";
 
@@ -62,9 +64,9 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
   clock: [1, ({ leader }) => leader.handle.resetTime()],
   "reset-id-times": [1, ({ leader }) => leader.handle.resetIdTimes()],
   "walked-deadlines": [
-    0.3,
-    ({ leader }) =>
-      leader.raft.propose({ kind: "walked-deadlines", beforeUs: 0, endOffset: 0 }, { bytes: 64 }),
+    1,
+    ({ draw, isCurrent, leader }) =>
+      isCurrent && leader.handle.update({ keyTtlMs: draw.one([0, 1_000, 1_000]) }, []),
   ],
   compact: [8, compact],
   sizes: [1, async ({ leader }) => leader.handle.recordSizes(await leader.machine.sizes.measure())],
@@ -263,10 +265,16 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
   ],
 };
 
-export function trim({ draw, leader, state }: Turn): Promise<unknown> {
+export async function trim({ draw, leader, state }: Turn): Promise<void> {
   const { startOffset, stableOffset } = state;
   const part = draw.one([0.05, 0.1, 0.2, 0.5, 0.9, 0.97, 1]);
-  return leader.handle.trim(startOffset + Math.floor(part * (stableOffset - startOffset)));
+  const beforeOffset = startOffset + Math.floor(part * (stableOffset - startOffset));
+  if (await mayTrim(leader, beforeOffset)) await leader.handle.trim(beforeOffset);
+}
+
+/** Retention and `TrimTopic` wait in the same way. */
+async function mayTrim(leader: PlacedReplica, beforeOffset: number): Promise<boolean> {
+  return !(await isTrimHeld(leader.node.work, leader, beforeOffset));
 }
 
 /** Lets a new consumer group pass the records behind a dead letter. @returns an offset that is a few records further */
@@ -284,13 +292,15 @@ async function passRecords(turn: Turn, settings: GroupSettings = {}): Promise<nu
 }
 
 async function trimPassed(turn: Turn): Promise<void> {
-  await turn.leader.handle.trim(await passRecords(turn));
+  const beforeOffset = await passRecords(turn);
+  if (await mayTrim(turn.leader, beforeOffset)) await turn.leader.handle.trim(beforeOffset);
 }
 
 /** As retention does it, but the other consumer groups may make the replicas ignore the trim. */
 async function trimKeeping(turn: Turn): Promise<void> {
   const { handle } = turn.leader;
   const trim = await handle.keeper.prepare(await passRecords(turn, { holdsRetention: 1 }), 0);
+  if (!(await mayTrim(turn.leader, trim.beforeOffset))) return;
   await handle.trim(trim.beforeOffset, {}, undefined, () => trim.isDue(), trim.holders);
 }
 
@@ -331,12 +341,13 @@ export function eraseKeys(
   return leader.handle.eraseKeys({ ...wholeStep(endOffset, isAll), ...exceptions });
 }
 
-/** Postpones whatever is at some offsets, and releases others. */
+/** Postpones whatever is at some offsets, releases others, and may defer the appended tombstones. */
 function eraseKeysExcept(turn: Turn): Promise<void> | undefined {
   const { draw, state } = turn;
   const released = draw.some(state.keyErasure.postponed ?? [], 0.5);
   const postponed = [turn.offset(), turn.offset(), turn.offset()];
-  return eraseKeys(turn, state.settings.eraseDeletedKeys, { postponed, released });
+  const deferredFrom = draw.maybe(0.5, () => draw.one([0, turn.offset()]));
+  return eraseKeys(turn, state.settings.eraseDeletedKeys, { postponed, released, deferredFrom });
 }
 
 /** As the leader plans it, but without waiting for thousands of aborted ranges. */

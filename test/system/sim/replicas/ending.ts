@@ -1,12 +1,15 @@
 import { crc32 } from "../../../../src/platform/crc32.ts";
 import { hasRecord } from "../../../../src/storage/frame.ts";
+import { topicDir } from "../../../../src/storage/layout.ts";
 import { expandFrames } from "../../../../src/storage/peer-frames.ts";
+import { valuesIn } from "./appends.ts";
 import type { Cluster, PlacedReplica } from "./cluster.ts";
 import type { Reads } from "./reads.ts";
 import type { Witness } from "./witness.ts";
 
 /** The simulated time in which a cluster without faults must make progress. */
 const PROGRESS_MS_MAX = 90_000;
+const FILES_POLL_MS = 2_000;
 
 /** The checks of a cluster whose faults have ended. Each throws if the cluster makes no progress. */
 export class Ending {
@@ -55,6 +58,40 @@ export class Ending {
       for (const content of read) this.#compare(content, read[0] ?? content);
       return true;
     });
+    await this.#checkErasedBytes();
+  }
+
+  /** The reads above cannot see what an overwrite has left of a record, or a file that a crash has left behind. */
+  async #checkErasedBytes(): Promise<void> {
+    const cluster = this.#cluster;
+    const leader = cluster.leader();
+    if (leader === undefined || cluster.wrong.hasHappened) return;
+    const history = this.#witness.historyOf(leader);
+    const { startOffset, nextOffset } = leader.machine.state;
+    const erased = new Map<string, number>();
+    for (let offset = startOffset; offset < nextOffset; offset += 1) {
+      const record = history.at(offset);
+      if (record === undefined || !history.isErased(record)) continue;
+      for (const value of valuesIn(record.body)) erased.set(value, offset);
+    }
+    const findLeft = ({ server, entry }: PlacedReplica) =>
+      [...server.disk.dump()]
+        .filter(([path]) => path.startsWith(`${topicDir(entry.id)}/`))
+        .flatMap(([path, bytes]) =>
+          valuesIn(bytes)
+            .filter((value) => erased.has(value))
+            .map(
+              (value) => `${server.name} has not removed offset ${erased.get(value)} from ${path}`,
+            ),
+        );
+    for (let waitedMs = 0; ; waitedMs += FILES_POLL_MS) {
+      // A corrupt segment is kept for the operator.
+      const sound = cluster.replicas().filter(({ server }) => !cluster.corrupted.has(server));
+      const [left] = sound.flatMap(findLeft);
+      if (left === undefined) return;
+      if (waitedMs >= PROGRESS_MS_MAX) throw new Error(left);
+      await cluster.wait(FILES_POLL_MS);
+    }
   }
 
   async #contentOf(replica: PlacedReplica) {
@@ -101,7 +138,12 @@ export class Ending {
       const record = history.at(offset);
       if (record === undefined || !history.isRemoved(record)) return false;
       if (history.mayKeepTombstone(offset)) return false;
-      return isCompacted || record.fate === "aborted" || history.isErased(record);
+      return (
+        isCompacted ||
+        record.fate === "aborted" ||
+        history.isErased(record) ||
+        history.hasLeft(record)
+      );
     });
     violations.expect(kept.length === 0, () => `${name} has not removed the offsets ${kept}`);
   }

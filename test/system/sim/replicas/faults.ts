@@ -1,7 +1,12 @@
 import { KIB } from "../../../../src/base/units.ts";
 import { repairDirectory } from "../../../../src/cli/commands/log-verify.ts";
 import { scrubberOf } from "../../../../src/cluster/maintenance/scrubber.ts";
-import { CHECKPOINT_PENDING_NAME, SPILL_NAME, topicDir } from "../../../../src/storage/layout.ts";
+import {
+  CHECKPOINT_PENDING_NAME,
+  REDO_NAME,
+  SPILL_NAME,
+  topicDir,
+} from "../../../../src/storage/layout.ts";
 import { SimCrash } from "../../../../src/testing/sim-faults.ts";
 import type { Machine } from "../../../../src/testing/sim-machine.ts";
 import { GOOD_LINK } from "../../../../src/testing/sim-network.ts";
@@ -18,6 +23,7 @@ const STEPS_MAX = {
   copy: 200,
   "copy's checkpoint": 30,
   rewrite: 600,
+  overwrite: 40,
   repair: 20,
   restore: 300,
   start: 1_000,
@@ -53,7 +59,7 @@ interface Absence {
 }
 
 /**
- * Injects faults at random times, and at the steps of copies, rewrites, repairs, restores and starts. A step is an operation
+ * Injects faults at random times, and at the steps of copies, rewrites, overwrites, repairs, restores and starts. A step is an operation
  * on a topic's files, or the arrival of a piece of a copy.
  */
 export class Faults {
@@ -67,6 +73,8 @@ export class Faults {
   readonly #absent = new Map<Machine, Absence>();
   /** Only one disk corrupts files, so a sound copy of every record remains. */
   readonly #corrupting: Machine;
+  /** The servers that have a redo file. */
+  readonly #overwriting = new Set<Machine>();
   readonly #repairedCounts = new WeakMap<object, number>();
   readonly #evictionChances = new WeakMap<PartitionMachine, number>();
   /** Some seeds mostly stop a server during its copies. The others mostly change the leader, which ends a copy too early for that. */
@@ -89,10 +97,14 @@ export class Faults {
     this.#abandonsCopies = cluster.focus?.abandonsCopies === true;
     this.#prefersRestarts = !this.#abandonsCopies && draw.chance(0.35);
     cluster.onStart = async (server) => {
+      this.#overwriting.delete(server);
       server.life?.fs.onStep((_step, operation, path) => {
         if (operation === "rename" && path.endsWith(CHECKPOINT_PENDING_NAME))
           this.#interruptAdoption(server);
+        const isOfRedo = path.endsWith(`/${REDO_NAME}`);
+        if (isOfRedo && operation === "write") this.#overwriting.add(server);
         this.#step(server, path);
+        if (isOfRedo && operation === "remove") this.#overwriting.delete(server);
       });
       if (this.#isActive && cluster.corrupted.has(server) && draw.chance(0.5))
         await this.#repairOffline(server);
@@ -347,6 +359,11 @@ export class Faults {
       queueMicrotask(() => this.#inject(server, `at ${path}`, Object.entries(this.#absences)));
       return;
     }
+    if (activity === "overwrite") {
+      // It has too few steps for a fault that comes a little later.
+      this.#stop(server, () => server.crashWithin(this.#draw.integer(1, 3)));
+      return;
+    }
     if (activity === "copied piece" && this.#prefersRestarts) {
       this.#delayCopy(server);
       return;
@@ -403,6 +420,7 @@ export class Faults {
     if (server.server === undefined) return "start";
     const replica = this.#cluster.replicaOn(server);
     if (replica === undefined) return "other";
+    if (this.#overwriting.has(server)) return "overwrite";
     if (replica.checkpointer.isInstalling)
       return path.includes(CHECKPOINT_PENDING_NAME) ? "copy's checkpoint" : "copy";
     if (replica.machine.state.isRestoring) return "restore";

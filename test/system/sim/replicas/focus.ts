@@ -48,7 +48,13 @@ export const FOCUSES = {
       maxSegmentRecords: 100,
       eraseDeletedKeys: ERASE_ON,
     },
-    weights: { append: 50, "erase-keys": 4, "erase-copies": 1, "transaction end": 5 },
+    weights: {
+      append: 50,
+      "erase-keys": 4,
+      "erase-keys-except": 2,
+      "erase-copies": 1,
+      "transaction end": 5,
+    },
   },
 } as const satisfies Record<string, Focus>;
 

@@ -7,6 +7,7 @@ import {
   isCopy,
   notBeforeOf,
 } from "../../../../src/topics/delays/copies.ts";
+import { CAUSE_DELETE_KEYS, causeOf } from "../../../../src/topics/records/deletion-cause.ts";
 import { isMarkedTombstone, withoutErasing } from "../../../../src/topics/records/erasing-mark.ts";
 import { findKey } from "../../../../src/topics/records/key-hash.ts";
 import type { DecodedEntry } from "../../../../src/topics/state/commands.ts";
@@ -16,6 +17,7 @@ import type {
   CommandOutcome,
   PartitionState,
 } from "../../../../src/topics/state/partition-state.ts";
+import { NO_TOMBSTONE_REMOVAL } from "../../../../src/topics/state/tombstone-removal.ts";
 import type { TransactionKey } from "../../../../src/topics/transactions/commands.ts";
 
 export interface KnownRecord {
@@ -26,6 +28,8 @@ export interface KnownRecord {
   readonly isTombstone: boolean;
   /** It is a tombstone with the field `erases`. */
   readonly isMarked: boolean;
+  /** It is marked, and comes from `DeleteKeys`. */
+  readonly isRequested: boolean;
   /** It is the copy of a delayed record, or changes one. */
   readonly isCopy: boolean;
   fate: "open" | "committed" | "aborted";
@@ -39,6 +43,7 @@ export class History {
   #erasedEnd = 0;
   #hasErasedKeys = false;
   #keyErasure = NO_KEY_ERASURE;
+  #left = NO_TOMBSTONE_REMOVAL.removed;
   /** The last erasure of copies, and the compaction that had been decided before it. */
   #erasure = { id: 0, compaction: NOT_COMPACTED };
   readonly #records = new Map<number, KnownRecord>();
@@ -78,17 +83,22 @@ export class History {
     this.#follow(state);
   }
 
-  /** Whether a committed tombstone of the record's key lies between the record and `before`. From `markedFrom` on, it must be marked. */
+  /**
+   * Whether a committed tombstone of the record's key lies between the record and `before`. From `markedFrom` on, it must be
+   * marked, and from `deferredFrom` on, requested.
+   */
   isDeleted(
     { offset, key }: Pick<KnownRecord, "offset" | "key">,
     before: number,
     markedFrom = before,
     postponed: readonly number[] = [],
+    deferredFrom = before,
   ): boolean {
     const deletes = (later: KnownRecord) =>
       later.isTombstone &&
       !postponed.includes(later.offset) &&
       (later.isMarked || later.offset < markedFrom) &&
+      (later.isRequested || later.offset < deferredFrom) &&
       later.fate === "committed" &&
       later.offset > offset &&
       later.offset < before;
@@ -104,13 +114,21 @@ export class History {
 
   /** Whether an erasure of deleted keys removes the record, or the delayed record whose copy it is. */
   isErased(record: KnownRecord, point = this.#keyErasure): boolean {
-    return this.isDeleted(originalOf(record), point.endOffset, point.markedFrom, point.postponed);
+    const { endOffset, markedFrom, postponed, deferredFrom } = point;
+    return this.isDeleted(originalOf(record), endOffset, markedFrom, postponed, deferredFrom);
+  }
+
+  /** Whether it is a tombstone that is removed because it has erased its key. */
+  hasLeft({ isTombstone, isMarked, fate, offset }: KnownRecord): boolean {
+    const { before, markedFrom, postponed } = this.#left;
+    if (!isTombstone || fate !== "committed" || postponed.includes(offset)) return false;
+    return offset < (isMarked ? before : markedFrom);
   }
 
   /** Whether a compaction or an erasure that has been decided removes the record. */
   isRemoved(record: KnownRecord, { endOffset, marksBefore } = this.#compaction): boolean {
     const { offset, key, isTombstone, fate } = record;
-    if (this.isErased(record)) return true;
+    if (this.isErased(record) || this.hasLeft(record)) return true;
     if (fate === "aborted") return offset < Math.max(endOffset, this.#erasedEnd);
     if (key === undefined) return false;
     const supersedes = (later: KnownRecord) =>
@@ -123,7 +141,9 @@ export class History {
     const record = this.at(offset);
     if (!this.#hasErasedKeys || record?.isTombstone !== true || record.fate !== "committed")
       return false;
-    return offset >= this.#compaction.marksBefore && !this.isErased(record);
+    return (
+      offset >= this.#compaction.marksBefore && !this.isErased(record) && !this.hasLeft(record)
+    );
   }
 
   /**
@@ -176,6 +196,7 @@ export class History {
       key,
       isTombstone: hasKey && found.isDeletion,
       isMarked: isMarkedTombstone(body),
+      isRequested: isMarkedTombstone(body) && causeOf(body) === CAUSE_DELETE_KEYS,
       isCopy: isCopy(body),
       fate: transaction ? "open" : "committed",
     };
@@ -193,6 +214,7 @@ export class History {
     keyErasure,
     deletionsEnd,
     settings,
+    tombstoneRemoval,
     transactions,
   }: PartitionState): void {
     this.#hasErasedKeys ||= erasesKeys({ settings, deletionsEnd }) || keyErasure.endOffset > 0;
@@ -200,6 +222,7 @@ export class History {
     if (id !== this.#erasure.id) this.#erasure = { id, compaction };
     this.#erasedEnd = transactions.erasedEnd;
     this.#keyErasure = keyErasure;
+    this.#left = tombstoneRemoval.removed;
     for (const { record, key } of this.#open) {
       if (transactions.aborted.has(record.offset)) record.fate = "aborted";
       else if (!transactions.isOpen(key)) record.fate = "committed";

@@ -1,3 +1,4 @@
+import { FEATURE_LEVEL } from "../../../../src/base/features.ts";
 import type { GroupCommand } from "../../../../src/topics/groups/commands.ts";
 import type { ProposedCommand } from "../../../../src/topics/state/commands.ts";
 import type {
@@ -49,6 +50,11 @@ export class Turn {
 
   get groups() {
     return this.leader.handle.groups;
+  }
+
+  /** The cluster has the newest feature level. */
+  get isCurrent(): boolean {
+    return this.leader.node.work.catalogue.state.featureLevel === FEATURE_LEVEL;
   }
 
   uses(feature: AppendFeature): boolean {

@@ -82,7 +82,7 @@ function findChange(
 ): string | undefined {
   const latest = latestByKey(topic.between(topic.now.firstOffset, offset)).get(key);
   if (latest === undefined || latest.content === read?.content) return undefined;
-  if (read === undefined && latest.isDeletion && topic.isCompacted) return undefined;
+  if (read === undefined && topic.mayHaveLeft(latest)) return undefined;
   return `although its decision was made from ${read ? describe(read) : "no record"} and the latest is ${describe(latest)}`;
 }
 

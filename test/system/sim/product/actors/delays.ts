@@ -1,5 +1,5 @@
 import type { Feature } from "../actor-context.ts";
-import { describe, ID_HEADER, type TopicHistory } from "../history.ts";
+import { describe, type TopicHistory } from "../history.ts";
 import { DELETED_DELAY } from "../keys/counts.ts";
 import { newRecords, pickTarget, positionIn, RECORD_TOPICS } from "../topics.ts";
 
@@ -30,7 +30,10 @@ export const DELAYS: Feature = {
       if (copy.isCancellation) {
         // A topic that is restored to a time before the setting was on also lacks the records that were erased later.
         const mayBeDeleted =
-          original !== undefined && (topic.mayBeHidden(original) || topic.mayBeErased(original));
+          original !== undefined &&
+          (topic.mayBeHidden(original) ||
+            topic.mayBeErased(original) ||
+            world.ledger.mayBeCanceled(topic, original));
         if (mayBeDeleted) world.count(DELETED_DELAY);
         else if (mayBeCanceled === undefined) fault("as canceled, which nobody has asked for");
       } else if (mayBeCanceled?.has(topic.id)) fault("after it was canceled");
@@ -44,13 +47,11 @@ export const DELAYS: Feature = {
     const append = async () => {
       const topic = world.pick(RECORD_TOPICS);
       const { address, keys } = pickTarget(world, topic);
-      const batch = newRecords(world, topic, 3, keys);
-      const records = batch.map(({ id, key, isDeletion: deletion }) => {
-        const [value, fields] = [encoder.encode(id), { key: encoder.encode(key), deletion }];
-        return deletion
-          ? { ...fields, headers: [{ name: ID_HEADER, value }] }
-          : { ...fields, value };
-      });
+      const batch = newRecords(world, topic, 3, keys, 0);
+      const records = batch.map(({ id, key }) => ({
+        key: encoder.encode(key),
+        value: encoder.encode(id),
+      }));
       const recordOptions = batch.map(({ id }, index) => {
         const seconds = world.integer(1, 3);
         const timeUs = world.nowUs + seconds * 1_000_000;

@@ -70,7 +70,7 @@ export const FAULTS: Feature = {
         };
         await Promise.all([
           world.repeat(2_000, 10_000, async () => {
-            if (world.recordRepair !== undefined) await world.recordRepair;
+            if (world.beforeServerFault !== undefined) await world.beforeServerFault;
             world.healthySinceUs = Number.POSITIVE_INFINITY;
             await inject(SERVER_FAULTS);
             world.healthySinceUs = world.nowUs;

@@ -1,7 +1,7 @@
 import { createAdmin } from "proglog/admin";
 import type { Feature } from "../actor-context.ts";
 import { isSame } from "../compare.ts";
-import { describe, type Entry, fromClient, type TopicHistory } from "../history.ts";
+import { describe, type Entry, fromClient, idOf, type TopicHistory } from "../history.ts";
 import { KafkaClient } from "../kafka/client.ts";
 import { ShareMember, startAtOldest } from "../kafka/share-member.ts";
 import { GROUP_GAP } from "../keys/counts.ts";
@@ -38,14 +38,15 @@ export const groups = ({ hasShareMember }: { hasShareMember: boolean }): Feature
         topic.mayBeRemoved(entry, nextOffset);
       return topic
         .deliveredBetween(firstOffset, endOffset)
-        .filter((entry) => !handled.has(entry.content) && !mayBeLost(entry));
+        .filter((entry) => !handled.has(idOf(entry)) && !mayBeLost(entry))
+        .filter((entry) => !world.ledger.mayBeCanceled(topic, entry));
     };
 
     const hasPassedErased = (topic: TopicHistory, { isDeletion, key, offset }: Entry) =>
       isDeletion &&
       topic
         .between(topic.now.firstOffset, offset)
-        .some((one) => one.key === key && !handled.has(one.content) && topic.mayBeErased(one));
+        .some((one) => one.key === key && !handled.has(idOf(one)) && topic.mayBeErased(one));
 
     /** @param topics those that have the record. @returns false if the handler fails */
     const handle = async (
@@ -68,7 +69,7 @@ export const groups = ({ hasShareMember }: { hasShareMember: boolean }): Feature
       if (attempt === 1 && world.chance(0.05)) return false;
       if (topics.some((topic) => hasPassedErased(topic, entry))) world.count(GROUP_GAP);
       world.count(attempt === 1 ? "group record handled" : "group record retried");
-      handled.add(entry.content);
+      handled.add(idOf(entry));
       return true;
     };
 

@@ -117,7 +117,7 @@ function findImportDifference(
     // All tombstones of a stream look alike. Compaction removes the earlier ones first, so match from the end.
     let end = endOffset;
     for (const entry of partition.between(0, partition.now.nextOffset).toReversed()) {
-      if (isState(entry)) continue;
+      if (isState(entry) || entry.cause === "expiry") continue;
       const original = originals.findLast(
         (one) => one.offset < end && one.content === entry.content && one.key === entry.key,
       );

@@ -14,6 +14,8 @@ const REMOVALS = {
   retention: { retentionAge: seconds(2), compactionMaxLag: seconds(2) },
   // No key is deleted here, so retention passes every dead letter.
   expiry: { retentionAge: seconds(2) },
+  // The keys expire before their jobs have run, also the delayed ones.
+  ttl: { keyTtl: seconds(1), compactionMaxLag: seconds(2) },
 };
 
 type Removal = keyof typeof REMOVALS;
@@ -67,7 +69,7 @@ function lawfulQueue(world: ActorContext, removal: Removal) {
 
   const append = async () => {
     const key = `k${world.integer(1, 6)}`;
-    if (removal !== "expiry" && world.chance(0.2)) {
+    if (removal !== "expiry" && removal !== "ttl" && world.chance(0.2)) {
       await world.attempt(() => log.topic(name).append({ key, isDeletion: true }));
       return;
     }

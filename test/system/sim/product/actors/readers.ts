@@ -5,6 +5,8 @@ import { ReadConsistency } from "../../../../../src/gen/proglog/v1/record_pb.ts"
 import type { ActorContext, Feature } from "../actor-context.ts";
 import { findDifference, isSame, latestByKey } from "../compare.ts";
 import { describe, type Entry, fromClient, fromWire, type TopicHistory } from "../history.ts";
+import { LEFT_TOMBSTONE_MISSED } from "../keys/counts.ts";
+import { findOverdue, lastOf } from "../keys/deadlines.ts";
 import { RECORD_TOPICS } from "../topics.ts";
 
 /** Reads topics from the start, from an offset or a cursor, by key and as they grow, and compares them with their histories. */
@@ -19,6 +21,7 @@ export const READERS: Feature = {
     ...[
       "read refused with DELETIONS_MISSED",
       "restored topic refused with DELETIONS_MISSED",
+      LEFT_TOMBSTONE_MISSED,
       "latest values read",
       "record followed",
     ],
@@ -172,7 +175,7 @@ async function searchLatest(
   const key = world.pick(world.keys);
   const ofKey = (topic: TopicHistory) =>
     topic.between(topic.now.firstOffset, topic.now.nextOffset).filter((one) => one.key === key);
-  const before = siblings.flatMap(ofKey);
+  const before = siblings.flatMap((topic) => ofKey(topic).map((entry) => ({ topic, entry })));
   const result = await world.whileStable(siblings, () =>
     world.attempt(() => log.topic(whole.name).latest([key])),
   );
@@ -180,7 +183,12 @@ async function searchLatest(
   const [record] = result.value;
   const holder = siblings.find(({ partition }) => partition === record?.partition);
   const found = record && holder && ofKey(holder).find((one) => isSame(fromClient(record), one));
-  const newer = before.find(({ timeUs }) => timeUs > (found?.timeUs ?? 0));
+  const isGone = (topic: TopicHistory, entry: Entry) =>
+    topic.mayHaveLeft(lastOf(topic, key, topic.leftToMax) ?? entry) &&
+    entry.offset < topic.leftToMax;
+  const newer = before.find(
+    ({ topic, entry }) => entry.timeUs > (found?.timeUs ?? 0) && !isGone(topic, entry),
+  )?.entry;
   if (newer !== undefined || (record !== undefined && found === undefined)) {
     const got = record && describe(fromClient(record));
     world.report(
@@ -199,18 +207,21 @@ async function readLatest(
   const keys = world.keys.filter((key) => topic.mayHold(key));
   if (keys.length === 0) return undefined;
   const [{ firstOffset }, nextOffset] = [topic.now, topic.committedEnd(keys)];
+  const sinceUs = world.nowUs;
   const result = await world.whileStable([topic], () =>
     world.attempt(() => log.topic(topic.whole.name).latest(keys)),
   );
   if (result?.value === undefined) return result?.failure.message ?? UNSTABLE;
   const records = result.value.map((record) => record && fromClient(record));
+  const overdue = findOverdue(topic, records, sinceUs);
+  if (overdue !== undefined) world.report(`A look-up in ${topic} ${overdue}`);
   // All keys are read at one moment during the call.
   for (let end = nextOffset; end <= topic.now.nextOffset; end += 1) {
     const latest = latestByKey(topic.between(firstOffset, end));
     const fits = (record: Entry | undefined, at: number) => {
       const expected = latest.get(keys[at] ?? "");
       if (record !== undefined) return isSame(record, expected);
-      return expected === undefined || (expected.isDeletion && topic.isCompacted);
+      return expected === undefined || topic.mayHaveLeft(expected);
     };
     if (!records.every(fits)) continue;
     if (latest.size > 0) world.count("latest values read");
@@ -251,6 +262,10 @@ async function resume(
     }),
   );
   if (result === undefined) return UNSTABLE;
+  if (result.failure?.reason === "DELETIONS_MISSED" && !topic.isCompacted && topic.leftToMax > 0) {
+    world.count(LEFT_TOMBSTONE_MISSED);
+    return undefined;
+  }
   if (result.failure?.reason === "DELETIONS_MISSED" && topic.isCompacted) {
     const isRestored = firstOffset < (topic.moments[0]?.nextOffset ?? 0);
     world.count(

@@ -43,8 +43,8 @@ export const REPLICA_FAULTS: Feature = {
       for (const { path, at } of files) victim.disk.corrupt(path, at + 1);
       // As the scrubber, which would come much later.
       const repairing = replica.machine.repair(offset).catch(() => false);
-      world.recordRepair = Promise.race([repairing, world.sleep(2_000)]);
-      if ((await world.recordRepair) && topic.now.erasedTo > 0)
+      world.beforeServerFault = Promise.race([repairing, world.sleep(2_000)]);
+      if ((await world.beforeServerFault) && topic.now.erasedTo > 0)
         world.count("keys: replica of an erasing topic repaired");
     };
 

@@ -13,6 +13,7 @@ import type { Actor, ActorContext, Feature } from "../actor-context.ts";
 import { ARCHIVE_DIR, BACKUP_DIR } from "../archives.ts";
 import { ARCHIVE_INTERVAL_MS, type Host } from "../cluster.ts";
 import { proglog } from "../command-line.ts";
+import { latestByKey } from "../compare.ts";
 import { Entries } from "../entries.ts";
 import {
   describe,
@@ -22,6 +23,7 @@ import {
   type Moment,
   type TopicHistory,
 } from "../history.ts";
+import { expiringOf } from "../keys/deadlines.ts";
 import { checkFiles, FILES_CHECKED } from "../keys/files.ts";
 import { NESTED_KEYS } from "../keys/names.ts";
 import { KeyReader } from "../keys/reader.ts";
@@ -204,7 +206,8 @@ class SettingsActor implements Actor {
       const { firstOffset, groups, logEndOffset } = topic.now;
       return (
         (groups.get(GROUP) ?? 0) < logEndOffset ||
-        topic.between(firstOffset, logEndOffset).some((one) => topic.waits(one))
+        topic.between(firstOffset, logEndOffset).some((one) => topic.waits(one)) ||
+        expiringOf(topic).some(({ ttlMs = 0 }) => ttlMs < REST_MS)
       );
     };
     while (this.#partitions.some(isBusy)) {
@@ -293,8 +296,10 @@ class SettingsActor implements Actor {
   async #compareByKey(topic: TopicHistory, read: readonly Entry[]): Promise<void> {
     const world = this.#world;
     const { cluster } = world;
-    // These keys are never replaced.
-    const wanted = read.find(({ key }) => key.startsWith("account-"));
+    // These keys are never replaced, but may expire.
+    const wanted = [...latestByKey(read).values()].find(
+      ({ key, isDeletion }) => key.startsWith("account-") && !isDeletion,
+    );
     if (wanted !== undefined) {
       const request = { topic: topic.name, keys: [Buffer.from(wanted.key)] };
       await this.#insist(`look up ${describe(wanted)}`, async () => {

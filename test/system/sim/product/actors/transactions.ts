@@ -99,7 +99,9 @@ export const TRANSACTIONS: Feature = {
       await world.sleep(0, 200);
       const delayed = appends
         .flatMap(({ records }) => records)
-        .filter(({ topic }) => topic !== STREAM_TOPIC && world.chance(0.2));
+        .filter(
+          ({ topic, isDeletion }) => topic !== STREAM_TOPIC && !isDeletion && world.chance(0.2),
+        );
       for (const { id } of delayed)
         world.ledger.dueUs.set(id, world.nowUs + world.pick([5e3, 2e6]));
       if (appends.length === 0) return;

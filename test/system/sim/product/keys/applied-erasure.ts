@@ -1,5 +1,5 @@
 import { ERASE_OFF, ERASE_ON } from "../../../../../src/base/setting-definitions.ts";
-import { unmarkedEndOf } from "../../../../../src/topics/state/erasure-point.ts";
+import { markedEndOf, unmarkedEndOf } from "../../../../../src/topics/state/erasure-point.ts";
 import type { PartitionState } from "../../../../../src/topics/state/partition-state.ts";
 
 /** The fields of a `Moment` about the erasure of keys, as one replica has applied them. */
@@ -11,6 +11,7 @@ export function erasureOf({
     erasesKeys: eraseDeletedKeys !== ERASE_OFF,
     erasesAll: eraseDeletedKeys === ERASE_ON,
     erasedTo: keyErasure.endOffset,
+    markedTo: markedEndOf(keyErasure),
     unmarkedTo: unmarkedEndOf(keyErasure),
     postponed: keyErasure.postponed ?? [],
   };

@@ -68,10 +68,15 @@ export class ErasureFloor {
 
   /** Describes a record of the result that had been erased before the read. */
   findReturned(read: readonly Entry[]): string | undefined {
-    const least = (name: "erasedTo" | "unmarkedTo") =>
+    const least = (name: "erasedTo" | "markedTo" | "unmarkedTo") =>
       this.#isKnown ? Math.min(...this.#applied.map((one) => one[name])) : 0;
     const postponed = this.#applied.flatMap((one) => one.postponed);
-    const erased = { erasedTo: least("erasedTo"), unmarkedTo: least("unmarkedTo"), postponed };
+    const erased = {
+      erasedTo: least("erasedTo"),
+      markedTo: least("markedTo"),
+      unmarkedTo: least("unmarkedTo"),
+      postponed,
+    };
     const returned = read.find((one) => this.#topic.mustBeErased(one, erased));
     return returned && `returns the erased ${describe(returned)}`;
   }

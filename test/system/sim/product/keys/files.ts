@@ -2,6 +2,7 @@
 
 import type { LocalReplica } from "../../../../../src/cluster/replicas/reconciler.ts";
 import { topicDir } from "../../../../../src/storage/layout.ts";
+import type { Machine } from "../../../../../src/testing/sim-machine.ts";
 import type { PartitionReader } from "../../../../../src/topics/reading/reader.ts";
 import type { ActorContext } from "../actor-context.ts";
 import {
@@ -20,10 +21,13 @@ export const FILTER_CHECKED = "keys: erased record hidden although a replica's f
 const LIMITS = { recordsMax: 10_000, bytesMax: 2 ** 24 };
 
 /** The records, and the copies of delayed ones, that an erasure removes. A trimmed tombstone erases nothing. */
-function erasedOf(topic: TopicHistory, { erasedTo, unmarkedTo, postponed }: Erased): Entry[] {
+function erasedOf(
+  topic: TopicHistory,
+  { erasedTo, markedTo, unmarkedTo, postponed }: Erased,
+): Entry[] {
   const tombstones = topic
     .between(Math.max(topic.now.firstOffset, topic.plainlyCompactedTo), erasedTo)
-    .filter((one) => isErasing(one, unmarkedTo) && !postponed.includes(one.offset));
+    .filter((one) => isErasing(one, unmarkedTo, markedTo) && !postponed.includes(one.offset));
   const lastOffsets = new Map(tombstones.map(({ key, offset }) => [key, offset]));
   return [...topic.entries.all, ...topic.copies.all].filter(
     ({ key, offset, originalOffset = offset }) => originalOffset < (lastOffsets.get(key) ?? 0),
@@ -40,6 +44,34 @@ async function offsetsOf({ machine: { state } }: LocalReplica, reader: Partition
   return offsets;
 }
 
+type Files = readonly (readonly [path: string, bytes: Buffer])[];
+
+function filesOf({ disk }: Machine, topic?: TopicHistory): Files {
+  const dir = topic ? `${topicDir(topic.id)}/` : "";
+  const files = [...disk.dump()].filter(([path]) => path.startsWith(dir));
+  return files.map(([path, bytes]) => [path, Buffer.from(bytes)]);
+}
+
+function pathOf({ content }: Entry, files: Files): string | undefined {
+  if (content.match(RECORD_IDS)?.[0] !== content) return undefined;
+  return files.find(([, bytes]) =>
+    bytes.includes(String.fromCharCode(content.length) + content),
+  )?.[0];
+}
+
+/** Names a file of any server that has the record uncompressed. Without a topic, it searches the journals too. */
+export function findInFiles(
+  world: ActorContext,
+  entry: Entry,
+  topic?: TopicHistory,
+): string | undefined {
+  for (const machine of world.cluster.machines) {
+    const path = pathOf(entry, filesOf(machine, topic));
+    if (path !== undefined) return `${path} on ${machine.name}`;
+  }
+  return undefined;
+}
+
 /** No replica's files have what that erasure removes. Call it only without faults. */
 export async function checkFiles(
   world: ActorContext,
@@ -52,14 +84,9 @@ export async function checkFiles(
     const replica = cluster.nodeOf(machine)?.work.replicas.get(topic.id);
     if (replica === undefined) continue;
     // The reader also finds compressed records, and the search also finds trimmed ones and replaced files.
-    const files = [...machine.disk.dump()]
-      .filter(([path]) => path.startsWith(`${topicDir(topic.id)}/`) && path.endsWith(".log"))
-      .map(([, bytes]) => Buffer.from(bytes));
+    const files = filesOf(machine, topic);
     const offsets = await offsetsOf(replica, replica.machine.unfiltered);
-    const isInFile = ({ content }: Entry) =>
-      content.match(RECORD_IDS)?.[0] === content &&
-      files.some((file) => file.includes(String.fromCharCode(content.length) + content));
-    const kept = erased.find((one) => offsets.has(one.offset) || isInFile(one));
+    const kept = erased.find((one) => offsets.has(one.offset) || pathOf(one, files));
     if (kept === undefined) world.count(FILES_CHECKED);
     else
       world.report(

@@ -18,6 +18,7 @@ import {
   RECORD_IDS,
   type TopicHistory,
 } from "../history.ts";
+import { findOverdue } from "./deadlines.ts";
 import { ErasureFloor } from "./erasure-floor.ts";
 import { pickPrefix } from "./names.ts";
 
@@ -173,6 +174,7 @@ export class KeyReader {
     const floor = new ErasureFloor(world, topic, true);
     const all: Entry[] = [];
     const readOffsets: number[] = [];
+    const sinceUs = world.nowUs;
     let cleanOffset = 0n;
     const listAll = async () => {
       let pageToken = "";
@@ -213,6 +215,7 @@ export class KeyReader {
     const problem =
       findUncommitted(topic, listed, firstOffset, readOffset) ??
       findListDifference(topic, listed, live, request.omitValues) ??
+      findOverdue(topic, listed, sinceUs) ??
       floor.findDeleted(listed) ??
       floor.findReturned(listed);
     if (problem !== undefined) world.report(`${what} ${problem}`);

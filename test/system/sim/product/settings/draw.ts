@@ -40,7 +40,7 @@ export const TOPIC_CHOICES: TopicChoices = {
   compactionMinLagMs: [0, 0, 0, 3_000, 3_000, DAY_MS],
   compactionMaxLagMs: [0, 1_000, 1_000, 3_000, 3_000],
   deletionRetentionMs: [0, 1_000, DAY_MS],
-  keyTtlMs: [0],
+  keyTtlMs: [0, 0, 2_000, DAY_MS],
   maxDelayMs: [0, 1_000, DAY_MS],
   deduplicationWindowMs: [1_000, DAY_MS],
   stampWriter: [0, 1],
@@ -63,8 +63,12 @@ export const COMPACTED_CHOICES: TopicChoices = {
   compactionMaxLagMs: [1_000, 3_000],
 };
 
-/** Replaces the choices for prefixes and erasure in the runs without them. */
-export const WITHOUT_KEY_FEATURES = { prefixDelimiter: [0], eraseDeletedKeys: [0] } as const;
+/** Replaces the choices for prefixes, erasure and expiry in the runs without them. */
+export const WITHOUT_KEY_FEATURES = {
+  prefixDelimiter: [0],
+  eraseDeletedKeys: [0],
+  keyTtlMs: [0],
+} as const;
 
 const GROUP_CHOICES: Choices<GroupSettingName> = {
   order: [0, 1, 2],

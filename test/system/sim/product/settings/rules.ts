@@ -3,7 +3,7 @@
  * the results of reads. They never ask a server for a size.
  */
 import { findDifference, latestByKey } from "../compare.ts";
-import { describe, type Entry, type Moment, type TopicHistory } from "../history.ts";
+import { describe, type Entry, idOf, type Moment, type TopicHistory } from "../history.ts";
 import type { TopicValues } from "./draw.ts";
 
 /** A record takes at most this much besides its padding: its key, ID, headers, frame and index entry, and a gap before it. */
@@ -43,7 +43,7 @@ export class RemovalRules {
     moment: Moment,
   ): { reason: string } | { problem: string } | undefined {
     const live = removed.filter(
-      (one) => !this.#compacted.has(one.content) && !topic.mayBeErased(one),
+      (one) => !this.#compacted.has(idOf(one)) && !topic.mayBeErased(one),
     );
     if (live.length === 0) return undefined;
     const ageUs = 1_000 * this.#lowest("retentionAgeMs");
@@ -68,7 +68,8 @@ export class RemovalRules {
     let bytes = 0;
     for (let offset = firstOffset; offset < logEndOffset; offset += 1) {
       const { content = "" } = topic.writtenAt(offset) ?? topic.copies.get(offset) ?? {};
-      const isGone = topic.entries.get(offset) !== undefined && this.#compacted.has(content);
+      const entry = topic.entries.get(offset);
+      const isGone = entry !== undefined && this.#compacted.has(idOf(entry));
       bytes += isGone
         ? EMPTY_SEGMENT_BYTES / SEGMENT_RECORDS_MIN
         : OVERHEAD_BYTES_MAX + (this.paddings.get(content) ?? 0);
@@ -84,15 +85,16 @@ export class RemovalRules {
     const written = topic.between(firstOffset, endOffset);
     const [present, latest] = [new Set(read.map(({ offset }) => offset)), latestByKey(written)];
     for (const entry of written) {
-      if (present.has(entry.offset) || this.#compacted.has(entry.content)) continue;
-      if (topic.mayBeErased(entry)) continue;
+      if (present.has(entry.offset) || this.#compacted.has(idOf(entry))) continue;
+      if (topic.mayBeErased(entry) || (entry.isDeletion && entry.offset < topic.leftToMax))
+        continue;
       const ageMs = (nowUs - entry.timeUs) / 1_000;
       const isLatest = latest.get(entry.key) === entry;
       const allows = (settings: TopicValues) =>
         settings.compaction === 1 &&
         ageMs >= (isLatest ? settings.deletionRetentionMs : settings.compactionMinLagMs);
       if (!this.recent.some(allows)) return `${describe(entry)} was compacted after ${ageMs} ms`;
-      this.#compacted.add(entry.content);
+      this.#compacted.add(idOf(entry));
     }
     return undefined;
   }

@@ -1,7 +1,7 @@
 import type { Log, LogRecord } from "proglog";
 import { ORDER_NONE, ORDER_TOTAL } from "../../../../../src/topics/definitions/settings.ts";
 import type { ActorContext } from "../actor-context.ts";
-import { describe, fromClient, ID_HEADER, type TopicHistory } from "../history.ts";
+import { describe, fromClient, ID_HEADER, idOf, type TopicHistory } from "../history.ts";
 import type { Sent } from "../ledger.ts";
 import { newRecords } from "../topics.ts";
 import type { GroupValues, TopicValues } from "./draw.ts";
@@ -26,6 +26,7 @@ export class Workload {
   readonly #paddings: Map<string, number>;
   readonly #handled = new Set<string>();
   #accountCount = 0;
+  #hasSkippedTombstones = false;
 
   constructor(world: ActorContext, log: Log, paddings: Map<string, number>) {
     this.#world = world;
@@ -108,7 +109,8 @@ export class Workload {
       .filter(
         (one) =>
           one.key === (key ?? one.key) &&
-          !this.#handled.has(one.content) &&
+          !this.#handled.has(idOf(one)) &&
+          !(one.cause !== undefined && this.#hasSkippedTombstones) &&
           !topic.mayBeRemoved(one, nextOffset),
       );
   }
@@ -117,6 +119,7 @@ export class Workload {
   async consume(settings: GroupValues, signal: AbortSignal): Promise<void> {
     const world = this.#world;
     const group = this.#log.topic(TOPIC).group(GROUP);
+    this.#hasSkippedTombstones ||= settings.skipsTombstones === 1;
     const quota = new QuotaCheck(world, settings, HANDLERS);
     const handle = async (record: LogRecord, job: { readonly signal: AbortSignal }) => {
       if (record.isDeletion && settings.skipsTombstones === 1)
@@ -124,7 +127,7 @@ export class Workload {
       this.#checkOrder(record);
       await quota.run(job);
       if (world.chance(0.005)) throw new Error("The handler fails");
-      this.#handled.add(fromClient(record).content);
+      this.#handled.add(idOf(fromClient(record)));
     };
     while (!signal.aborted) {
       await world.attempt(() => group.run(handle, { concurrency: HANDLERS, signal }));
