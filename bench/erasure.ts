@@ -8,7 +8,7 @@
  * | `user` | Erases one user from `--topic-mb` of 1 KB records. Each user has 20, which are spread over the topic. |
  * | `daily` | Erases 0.1% of those users, one call each. That stands for a day. |
  * | `many` | Erases `--keys` keys of 40 bytes, which are every second one of their topic. |
- * | `appends` | Appends `--rate-mb` per second to 30 partitions for `--seconds`: alone, and beside each kind of deletion. |
+ * | `appends` | Appends `--rate-mb` per second to 30 partitions for `--seconds`: `--beside` nothing, deleted topics, deleted keys, and callers waiting for erasures. |
  * | `list` | Lists 20 keys before and after `--keys` others under their prefix have expired and left. |
  *
  * The counts are `wchar` and `rchar` of /proc/PID/io, so they include the page cache. Only `appends` includes the
@@ -38,6 +38,7 @@ const { values } = parseArgs({
     "topic-mb": { type: "string", default: "1000" },
     keys: { type: "string", default: "1000000" },
     seconds: { type: "string", default: "120" },
+    beside: { type: "string", default: "nothing,topics,keys,waiting" },
     "rate-mb": { type: "string", default: "7.5" },
     "memory-limit": { type: "string", default: "256MiB" },
   },
@@ -254,7 +255,7 @@ const DELETIONS: Record<string, [pauseMs: number, call: (subject: Subject) => Pr
     },
   ],
   keys: [200, (subject) => deleteKey(subject, false)],
-  "keys, waiting": [0, (subject) => deleteKey(subject, true)],
+  waiting: [0, (subject) => deleteKey(subject, true)],
 };
 
 async function deleteKey(subject: Subject, erase: boolean): Promise<void> {
@@ -280,6 +281,7 @@ async function appendBeside(subject: Subject): Promise<void> {
   };
   await append();
   for (const [beside, [pauseMs, call]] of Object.entries(DELETIONS)) {
+    if (!values.beside.split(",").includes(beside)) continue;
     const before = writtenBytesOf(subject.server.pid);
     let [isDone, calls] = [false, 0];
     const deleting = async () => {

@@ -9,6 +9,7 @@
  */
 
 import { ProglogError } from "../../base/errors.ts";
+import { KIB } from "../../base/units.ts";
 import { coveredCountOf, mayHaveTrimmedTombstones } from "../../topics/state/erasure-point.ts";
 import { hasRemovedRecords } from "../../topics/state/leftovers.ts";
 import type { NodeContext } from "../context.ts";
@@ -17,6 +18,11 @@ import type { ReplicaIndex } from "../replicas/replica-index.ts";
 import { orDiskFull } from "../waiting.ts";
 import { erasureWaitUsOf } from "./erasure-wait.ts";
 import { PurgeSchedule } from "./purge-schedule.ts";
+
+/** A replica with more in the journal gets a checkpoint instead of a copy, which each replacement would write again. */
+const COPIED_BYTES_MAX = 64 * KIB;
+/** Each of those takes several syncs. */
+const SAVED_COUNT_MAX = 256;
 
 /** The state of a replica at the beginning of a purge. */
 interface Purged {
@@ -241,8 +247,13 @@ export class JournalPurge {
   async #deleteRetired(): Promise<void> {
     const { clock, errors, journal } = this.#context;
     const { replicas, stopping } = this.#parts;
-    for (const replica of replicas.checkpointers())
-      if (replica.hasLongReplay && !stopping.aborted)
+    const largest = replicas
+      .checkpointers()
+      .map((replica) => ({ replica, bytes: journal.liveBytes(replica.replicaId) }))
+      .filter(({ replica, bytes }) => replica.isWorthSaving && bytes > COPIED_BYTES_MAX)
+      .sort((left, right) => right.bytes - left.bytes);
+    for (const { replica } of largest.slice(0, SAVED_COUNT_MAX))
+      if (!stopping.aborted)
         await errors.isolateAsync(replica.partitionId, async () => {
           await replica.checkpoint();
         });
