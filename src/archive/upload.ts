@@ -357,6 +357,8 @@ export class Upload {
       if (next.marksBefore > Math.max(marksBefore, end)) return undefined;
       const { cleanOffset = Number.POSITIVE_INFINITY } = next;
       if (read !== undefined && cleanOffset < read.cleanOffset) read = { ...read, cleanOffset };
+      if (read !== undefined && cleanOffset < (read.tombstonesMark ?? 0))
+        read = { ...read, tombstonesMark: cleanOffset };
       await draft.add(next.block);
       if (hasRemovedRecords(next)) sparse ??= next.block;
       end = next.endOffset;

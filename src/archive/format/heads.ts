@@ -113,6 +113,8 @@ export interface RecordsRead {
   /** See `RecordOrder.erasedEnd` and `unmarkedEndOf`. They are also absent if a version before 0.23.0 began to read. */
   readonly erasedEnd?: number;
   readonly unmarkedEnd?: number;
+  /** The replica may still have had removed tombstones from this offset on. Absent if the topic had removed none, or is compacted. */
+  readonly tombstonesMark?: number;
 }
 
 /** The complete description of a topic's archive. */

@@ -15,7 +15,8 @@ import { decodePartitionData, encodePartitionData } from "../../topics/state/par
 import type { ArchivedState } from "../format/heads.ts";
 import { type SlicedBlock, withoutRecords } from "../format/slices.ts";
 import { withLaterErasure } from "./later-erasure.ts";
-import { laterTombstones, type TombstoneSearch } from "./later-tombstones.ts";
+import { laterTombstones } from "./later-tombstones.ts";
+import type { TombstoneSearch } from "./tombstone-search.ts";
 
 export interface DeletionLimits {
   /** The memory for deleted keys. If they need more, the archive is read once for each part of them. */

@@ -7,29 +7,9 @@ import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
 import { erasingRangeOf } from "../../topics/state/erasure-point.ts";
 import { decodePartitionData } from "../../topics/state/partition-data.ts";
 import type { ArchivedState } from "../format/heads.ts";
-import type { PartitionArchive } from "../format/partition-archive.ts";
 import { readSlices, type SlicedBlock } from "../format/slices.ts";
 import { missedTombstones } from "./missed-tombstones.ts";
-import type { RestorePlan } from "./restore-plan.ts";
-
-export interface LaterTombstone {
-  readonly bytes: Uint8Array;
-  readonly key: RecordKey;
-  /** It erases the records of its key below this offset. */
-  readonly endOffset: number;
-}
-
-export interface TombstoneSearch {
-  readonly archive: PartitionArchive;
-  readonly plan: RestorePlan;
-  readonly untilUs: number | undefined;
-  /** Opens the archives of the later topics that were restored under the same name. Their deletions count too. */
-  readonly openSuccessors?: (() => Promise<readonly PartitionArchive[]>) | undefined;
-  /** If it is given, it is told of damage, and the search continues behind that. */
-  readonly onDamage: ((damage: ProglogError) => void) | undefined;
-  /** Is told if compaction may have removed erasing tombstones that no backup has read. */
-  readonly onMissed: () => void;
-}
+import type { LaterTombstone, TombstoneSearch } from "./tombstone-search.ts";
 
 /** Yields the tombstones of one block at a time. @throws ARCHIVE_DAMAGED, and what the store throws */
 export async function* laterTombstones(search: TombstoneSearch): AsyncGenerator<LaterTombstone[]> {

@@ -9,7 +9,7 @@ import { findErasable, NOT_ERASABLE } from "../../topics/state/erasure-point.ts"
 import { orderOf } from "../format/compacted-ranges.ts";
 import type { ArchivedPart } from "../format/heads.ts";
 import { type PartReader, readSlices, type Slice, within } from "../format/slices.ts";
-import type { LaterTombstone, TombstoneSearch } from "./later-tombstones.ts";
+import type { LaterTombstone, TombstoneSearch } from "./tombstone-search.ts";
 
 interface MissedTombstone extends LaterTombstone {
   /** The append time of the erased record. */

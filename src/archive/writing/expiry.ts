@@ -101,11 +101,18 @@ async function partsFrom(
 
 /** What a head remembers of the topic when its records begin to be read. */
 export function readAt({ state, nextOffset, timeUs }: CapturedPartition): RecordsRead {
-  const { compactedTo, erasureId, keyErasure, erasedEnd } = orderOf(state, nextOffset);
+  const {
+    compactedTo,
+    erasureId,
+    keyErasure,
+    erasedEnd,
+    marksBefore = 0,
+  } = orderOf(state, nextOffset);
   return {
     timeUs,
     cleanOffset: compactedTo,
     ...(erasureId !== undefined && { erasureId }),
+    ...(compactedTo === 0 && marksBefore > 0 && { tombstonesMark: marksBefore }),
     ...(keyErasure.endOffset > 0 && {
       keysErasedOffset: coveredCountOf(keyErasure),
       erasedEnd,
@@ -126,7 +133,7 @@ function findRemoval(head: ArchiveHead): "compaction" | "erasure" | undefined {
   const order = orderOf(state.bytes, state.nextOffset);
   // A state of a newer release does not show whether the topic is compacted at all.
   if (order.marksBefore === undefined) return undefined;
-  const lacksTombstones = order.marksBefore > marksBefore;
+  const lacksTombstones = order.marksBefore > (read?.tombstonesMark ?? marksBefore);
   const isCompacted = order.compactedTo > (read?.cleanOffset ?? 0) || lacksTombstones;
   if (order.compactedTo > 0 && (isCompacted || order.erasureId !== read?.erasureId))
     return "compaction";

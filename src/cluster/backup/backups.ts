@@ -106,8 +106,8 @@ export class ClusterBackups implements TopicBackups {
   }
 
   read(topic: BlockSource, firstOffset: number, endOffset: number): Promise<ArchivedBlock> {
-    const state = this.#node.replicas.get(topic.info.id)?.machine.state;
-    return readBlock(topic, state, firstOffset, endOffset);
+    const machine = this.#node.replicas.get(topic.info.id)?.machine;
+    return readBlock(topic, machine, firstOffset, endOffset);
   }
 
   findDeleted(clusterId: string, topicIds: readonly number[]): readonly number[] {
@@ -287,10 +287,10 @@ async function recordRestoredSizes(
   if (restored.length > 0) await handle.recordSizes(restored, waiting);
 }
 
-/** See `TopicBackups.read`. @param state undefined if the replica has been closed */
+/** See `TopicBackups.read`. @param machine undefined if the replica has been closed */
 export async function readBlock(
   topic: BlockSource,
-  state: PartitionState | undefined,
+  machine: LocalReplica["machine"] | undefined,
   firstOffset: number,
   before: number,
 ): Promise<ArchivedBlock> {
@@ -299,7 +299,11 @@ export async function readBlock(
     throw outOfRange(topic.info.name, before, { firstOffset: start, nextOffset });
   }
   // Before the read: compaction may advance during it.
-  const cleanOffset = cleanOffsetOf(topic);
+  const state = machine?.state;
+  const cleanOffset =
+    state?.compaction.endOffset === 0
+      ? (machine?.compactor.done.tombstonesMark ?? 0)
+      : cleanOffsetOf(topic);
   const run = await topic.readStored(firstOffset, {
     recordsMax: BLOCK_OFFSETS_MAX,
     bytesMax: BLOCK_BYTES_MAX,

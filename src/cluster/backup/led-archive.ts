@@ -202,7 +202,7 @@ export class LedArchive {
         await this.open.raft.readIndex(caller);
         return await capturePartition(node, this.open);
       },
-      read: (first, end) => readBlock(this.open.handle, this.open.machine.state, first, end),
+      read: (first, end) => readBlock(this.open.handle, this.open.machine, first, end),
     };
   }
 

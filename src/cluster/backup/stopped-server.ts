@@ -209,7 +209,7 @@ async function recoverTopic(
       const { openSinceUs = transactions.lastUseUs } = transactions;
       return { ...captured, transactions: { ...transactions, openSinceUs } };
     },
-    read: (first, end) => readBlock(handle, machine.state, first, end),
+    read: (first, end) => readBlock(handle, machine, first, end),
   };
   const index = journal.lastIndex(checkpointer.replicaId);
   const term = journal.termAt(checkpointer.replicaId, index) ?? 0;

@@ -333,3 +333,18 @@ test("a quiet topic's erased records leave a continuous archive, and so do trimm
   assert.deepEqual(await restored(store, "t"), await contentOf(node, "t"));
   await node.close();
 });
+
+test("a record that is erased just after a renewal leaves a continuous archive within 10 days", async () => {
+  const { node, store, rounds, pass } = await startArchived({ retentionMs: 7 * DAY_MS });
+  await node.topics.create("t", { eraseDeletedKeys: 1, compactionMaxLagMs: 2_000 });
+  const write = (value?: string) =>
+    node.topics.topic("t").produce({ records: [toBody({ key: "ann", value })] });
+  await write("SECRET-ann!");
+  await rounds();
+  await write();
+  await pass(7 * 24);
+  assert.equal(secretsIn(store).length, 1);
+  await pass(3 * 24);
+  assert.deepEqual(secretsIn(store), []);
+  await node.close();
+});
