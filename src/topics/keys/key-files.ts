@@ -154,7 +154,8 @@ export class StoredKeyFile implements Evictable {
 
   /** Most files lack a given key, and this costs far less than a search. */
   rulesOut(range: KeyRange): boolean {
-    return this.facts !== undefined && this.#open?.mayHave(range) === false;
+    if (this.facts === undefined) return false;
+    return this.facts.listedCount === 0 || this.#open?.mayHave(range) === false;
   }
 
   /** Undefined unless the file is open, and the range has many of its keys. */
