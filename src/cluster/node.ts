@@ -619,6 +619,10 @@ export class Node implements NodeListener {
     this.work.checkpoints.want(replicaId);
   }
 
+  keysErased(): void {
+    this.#runner.keysErased();
+  }
+
   readByKey(partitionId: number): void {
     this.work.replicaIndex.changed(partitionId);
   }

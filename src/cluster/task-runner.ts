@@ -18,6 +18,8 @@ export interface Task {
   readonly firstMs?: number;
   /** Whether {@link TaskRunner.changed} makes it due. */
   readonly followsChanges?: boolean;
+  /** Whether {@link TaskRunner.keysErased} does. */
+  readonly followsErasures?: boolean;
   /** Whether {@link TaskRunner.hurry} runs it. */
   readonly canHurry?: boolean;
   /** The default is `"server"`, so a task must isolate the work that it does for one partition. */
@@ -61,9 +63,18 @@ export class TaskRunner {
 
   /** The catalogue, or the leader or members of a partition, have changed. */
   changed(): void {
+    this.#makeDue((task) => task.followsChanges);
+  }
+
+  /** An entry has begun an erasure of keys. */
+  keysErased(): void {
+    this.#makeDue((task) => task.followsErasures);
+  }
+
+  #makeDue(isAffected: (task: Task) => boolean | undefined): void {
     const soonMs = this.#context.clock.monotonicMs() + SOON_MS;
     for (const one of this.#scheduled)
-      if (one.task.followsChanges) one.dueMs = Math.min(one.dueMs, soonMs);
+      if (isAffected(one.task)) one.dueMs = Math.min(one.dueMs, soonMs);
     this.#setTimer();
   }
 

@@ -71,7 +71,7 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
       task("apply retention", cleanup, () => retention.trimAll()),
       task("plan compaction", cleanup, () => retention.planner.planCompaction()),
       ...WORKER_SIZE_FACTORS.map((factor) =>
-        task("compact topics", { ...rewriting, canHurry: true }, () =>
+        task("compact topics", { ...rewriting, canHurry: true, followsErasures: true }, () =>
           retention.workers.cleanAll(factor),
         ),
       ),

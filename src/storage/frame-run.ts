@@ -194,6 +194,8 @@ export interface StoredFrames {
   readonly firstOffset: number;
   /** Envelope and record, without the length before them. Views, not to be written to. */
   readonly frames: readonly Uint8Array[];
+  /** What the sender had removed from its files: see `topics/erasure/sent-progress.ts`. */
+  readonly progress?: Uint8Array;
 }
 
 /**

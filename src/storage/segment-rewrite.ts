@@ -38,7 +38,7 @@ export interface Repairing extends Pick<Rewriting, "mayReplace"> {
   readonly neededFrom: number;
   /** Selects records that are not written, although this replica or the peer has them. */
   readonly isRemoved?: Rewriting["isRemoved"];
-  /** The topic has erased deleted keys, whose records the peer may still have. */
+  /** The peer may have sent records of deleted keys that were erased here. It is read when the files have been replaced. */
   readonly hasErasedKeys?: boolean;
   /** A peer's frames of [first, end), without batch frames. It may end early, but not before the first. */
   copy(first: number, end: number): AsyncIterable<StoredFrames>;

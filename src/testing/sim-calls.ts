@@ -120,8 +120,7 @@ export class SimCalls implements PeerCalls {
               [Symbol.asyncIterator]();
             const result = await pieces.next();
             if (result.done === true) return undefined;
-            const { firstOffset, frames } = result.value;
-            return { firstOffset, frames: frames.map((frame) => frame.slice()) };
+            return { ...result.value, frames: result.value.frames.map((frame) => frame.slice()) };
           },
           {
             timeoutMs: COPY_TIMEOUT_MS,

@@ -23,6 +23,9 @@ export const WORKER_SIZE_FACTORS = [Number.POSITIVE_INFINITY, Number.POSITIVE_IN
 /** Compression yields if appends were waiting at more than this part of its steps. Short bursts do not delay it. */
 const CONTENDED_PART_MAX = 1 / 4;
 
+/** New files leave room for two files of the journal, or for this multiple of their own size if that is less. */
+const MARGIN_FACTOR = 8;
+
 /** Shorter pauses are saved up. */
 const PAUSE_MS_MIN = 10;
 
@@ -113,7 +116,10 @@ export class CleanerWorkers {
     });
     try {
       const mayScan = machine.status.decodedBytes <= scanBytesMax;
-      if (!(mayScan && (await cleaner.pass(this.#hostOf(replica))))) return false;
+      const host = this.#hostOf(replica);
+      // A small erasure waits neither for a compaction nor for one of the workers that scan large topics.
+      const isQuick = (!mayScan || machine.isCompacting) && (await cleaner.pass(host, true));
+      if (!(mayScan && (await cleaner.pass(host))) && !isQuick) return false;
       this.#failures.ids.delete(entry.id);
       this.#overdue.advanced("compact", entry.id);
       const { cleanOffset } = compactor.done;
@@ -130,7 +136,7 @@ export class CleanerWorkers {
   }
 
   /**
-   * One round of the compressing worker. The topics take turns, with one segment each. While appends saturate the server,
+   * One round of the worker that compresses segments, and frees the space of those that are mostly dead. The topics take turns, with one segment each. While appends saturate the server,
    * a round ends after one segment.
    */
   async compressAll(): Promise<void> {
@@ -138,7 +144,10 @@ export class CleanerWorkers {
     const passed = new Map<number, number>();
     for (let hasAdvanced = true; hasAdvanced;) {
       hasAdvanced = false;
-      const topics = this.#node.replicaIndex.using("compression");
+      const { replicaIndex } = this.#node;
+      const topics = [
+        ...new Set([...replicaIndex.using("compression"), ...replicaIndex.using("compaction")]),
+      ];
       const first = topics.findIndex(({ entry }) => entry.id === this.#lastCompressedId) + 1;
       for (const topic of [...topics.slice(first), ...topics.slice(0, first)]) {
         const { entry, machine, checkpointer } = topic;
@@ -148,7 +157,7 @@ export class CleanerWorkers {
         const segment = this.#node.errors.isolate(entry.id, () =>
           machine.isCompacting
             ? undefined
-            : machine.cleaner.nextToCompress(passed.get(entry.id) ?? 0),
+            : machine.cleaner.nextToShrink(passed.get(entry.id) ?? 0),
         );
         if (segment === undefined) continue;
         passed.set(entry.id, segment.nextOffset);
@@ -178,7 +187,7 @@ export class CleanerWorkers {
       if (flowControl.waitingCount > 0) contendedCount += 1;
       return this.#pace(replica, bytes);
     };
-    await replica.machine.cleaner.compress(segment, { ...this.#hostOf(replica), pace });
+    await replica.machine.cleaner.shrink(segment, { ...this.#hostOf(replica), pace });
     return contendedCount / Math.max(1, stepCount);
   }
 
@@ -207,13 +216,13 @@ export class CleanerWorkers {
           this.#refuseClosed(replica);
           this.#rewriteBytes = bytes;
           try {
-            await this.#requireRoom(bytes);
+            await this.#requireRoom(bytes, MARGIN_FACTOR);
             await write();
           } finally {
             this.#rewriteBytes = 0;
           }
         }),
-      requireRoom: (bytes) => this.#requireRoom(bytes),
+      requireRoom: (bytes) => this.#requireRoom(bytes, MARGIN_FACTOR),
       cancelDelayed: async (offsets) => {
         const { entry, handle, raft } = replica;
         if (raft.isLeaderReady)
@@ -259,9 +268,10 @@ export class CleanerWorkers {
    * Appends must not be refused because of the copy that is made of a segment, or the keys that are spilled.
    * @throws DISK_FULL
    */
-  async #requireRoom(bytes: number): Promise<void> {
+  async #requireRoom(bytes: number, marginFactor = Number.POSITIVE_INFINITY): Promise<void> {
     const { fs, settings } = this.#node;
-    const neededBytes = bytes + 2 * settings.journalFileBytes;
+    const neededBytes =
+      bytes + Math.min(2 * settings.journalFileBytes, marginFactor * Math.max(1, bytes));
     const space = await fs.space();
     if (space === undefined || space.freeBytes >= neededBytes) return;
     throw new ProglogError(

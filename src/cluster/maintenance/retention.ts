@@ -77,7 +77,7 @@ export class Retention {
       case "compact":
         return dueIf(!isServed && cleaner.isDue);
       case "compress":
-        return isServed || machine.isCompacting ? undefined : cleaner.nextToCompress(0)?.base;
+        return isServed || machine.isCompacting ? undefined : cleaner.nextToShrink(0)?.base;
       case "forget": {
         // A running replica may take hours to erase, and reports itself if it makes no progress.
         const { erasedEnd, forgottenEnd } = state.transactions;

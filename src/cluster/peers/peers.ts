@@ -66,6 +66,7 @@ export interface CopyPiece {
   readonly firstOffset: number;
   /** Envelope and record as docs/internals/formats.md has them, without the length. Views; not changed afterwards. */
   readonly frames: readonly Uint8Array[];
+  readonly progress?: Uint8Array;
 }
 
 /** Asks a server to upload topics to the archive now. */

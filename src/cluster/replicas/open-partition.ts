@@ -312,6 +312,7 @@ async function openFound(
     state,
     recent,
     keyFiles,
+    onKeysErased: () => listener.keysErased(),
     onFirstKeyRead: () => listener.readByKey(partitionId),
     backlogMemory: context.backlogMemory,
     repair,

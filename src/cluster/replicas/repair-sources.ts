@@ -45,6 +45,9 @@ interface Absence {
   readonly removed?: StoredFrames["frames"];
 }
 
+/** Sees each piece as a peer has sent it. */
+type OnPiece = (piece: StoredFrames) => void;
+
 interface SourcesOptions {
   readonly topic: string;
   readonly partitionOf: () => RepairedPartition;
@@ -98,7 +101,7 @@ export class RepairSources {
    *
    * @throws the error of a replica that may have the first record
    */
-  async *copy(wanted: OffsetRange): AsyncGenerator<StoredFrames, void, void> {
+  async *copy(wanted: OffsetRange, onPiece?: OnPiece): AsyncGenerator<StoredFrames, void, void> {
     const { gapEnd } = this.#partitionOf().machine.state;
     // Where the topic has removed records, a run can have billions of offsets, so it must stay one frame.
     const keepsRuns = wanted.firstOffset < gapEnd;
@@ -108,7 +111,7 @@ export class RepairSources {
     let failure: unknown = notAvailable(next);
     for (const source of this.reachable) {
       try {
-        const pieces = this.#read(source, range);
+        const pieces = this.#read(source, range, onPiece);
         for await (const piece of keepsRuns ? pieces : expandRuns(pieces)) {
           if (piece.firstOffset !== next) break;
           await this.#catchUpWithErasure(source, piece);
@@ -161,16 +164,23 @@ export class RepairSources {
   }
 
   /** A peer refuses a range that it has only in part, so that part is then requested. */
-  async *#read(source: Source, range: OffsetRange): AsyncGenerator<StoredFrames, void, void> {
+  async *#read(
+    source: Source,
+    range: OffsetRange,
+    onPiece?: OnPiece,
+  ): AsyncGenerator<StoredFrames, void, void> {
     const { partitionId, replicaId: fromReplica } = this.#partitionOf();
     const request = { partitionId, fromReplica, toReplica: source.replicaId, ...range };
     const options = { timeoutMs: PEER_SILENCE_MS, signal: this.#signal };
     try {
-      yield* expandBatches(this.#context.peers.copyRange(source.nodeId, request, options));
+      for await (const piece of this.#context.peers.copyRange(source.nodeId, request, options)) {
+        onPiece?.(piece);
+        yield* expandBatches([piece]);
+      }
     } catch (error) {
       const endOffset = nextOffsetIn(error);
       if (!(endOffset > range.firstOffset && endOffset < range.endOffset)) throw error;
-      yield* this.#read(source, { ...range, endOffset });
+      yield* this.#read(source, { ...range, endOffset }, onPiece);
     }
   }
 

@@ -6,7 +6,9 @@ import { type StoredFrames, soundUpTo } from "../../storage/frame-run.ts";
 import { gapsIn } from "../../storage/gaps.ts";
 import type { Log } from "../../storage/log.ts";
 import { expandRuns } from "../../storage/peer-frames.ts";
+import { keysErasedIn } from "../../topics/erasure/sent-progress.ts";
 import type { RecordRepair } from "../../topics/reading/reader.ts";
+import { repeatedFrom } from "../../topics/state/erasure-point.ts";
 import type { NodeContext } from "../context.ts";
 import {
   notAvailable,
@@ -190,8 +192,10 @@ export class ReplicaRepair implements RecordRepair {
         wide.firstOffset === segment.firstOffset && wide.endOffset === segment.endOffset;
       const copied = await this.#copyAll(wide);
       // Frames below this offset may be shorter in one of the two replicas.
-      const { gapEnd, transactions } = this.#partitionOf().machine.state;
-      if (wide.firstOffset < transactions.erasedEnd) return await this.#rewrite(range.firstOffset);
+      const { gapEnd, keyErasure, transactions } = this.#partitionOf().machine.state;
+      // The peer's frames could also take the place of records that were overwritten here.
+      const erasedEnd = Math.max(transactions.erasedEnd, keyErasure.recordsEnd);
+      if (wide.firstOffset < erasedEnd) return await this.#rewrite(range.firstOffset);
       const mayRewrite = gapEnd > 0 || !copied.frames.every(hasRecord);
       if (await isRepaired(this.#log.repair(copied), isAll && !mayRewrite)) return;
       if (mayRewrite) return await this.#rewrite(range.firstOffset);
@@ -206,15 +210,22 @@ export class ReplicaRepair implements RecordRepair {
     const isSameErasure = () =>
       state.transactions.erasedEnd === erasedEnd &&
       state.transactions.forgottenEnd === forgottenEnd;
-    await this.#log.repairSegment(toOffset(offset), {
+    const [log, point] = [this.#log, state.keyErasure];
+    let peersErasedOffset = point.endOffset;
+    const onPiece = ({ progress }: StoredFrames) => {
+      peersErasedOffset = Math.min(peersErasedOffset, keysErasedIn(progress, point));
+    };
+    await log.repairSegment(toOffset(offset), {
       // A snapshot that is being sent may begin before a later trim.
       neededFrom: raft.sentSnapshots.isIdle ? machine.state.startOffset : 0,
       isRemoved: (at) => state.transactions.isErased(at),
       get hasErasedKeys() {
-        return state.keyErasure.endOffset > 0;
+        const sentOffset = Math.min(peersErasedOffset, repeatedFrom(point, state.keyErasure));
+        const ownOffset = Math.max(1, log.compacted?.keysErasedOffset ?? 0);
+        return state.keyErasure.endOffset > 0 && sentOffset < ownOffset;
       },
       mayReplace: () => machine.mayReplaceFiles && isSameErasure(),
-      copy: (firstOffset, endOffset) => this.#sources.copy({ firstOffset, endOffset }),
+      copy: (firstOffset, endOffset) => this.#sources.copy({ firstOffset, endOffset }, onPiece),
     });
     // Until a checkpoint has the new files, a crash undoes the repair, and no snapshot can be installed.
     this.#context.listener.checkpointWanted(replicaId);

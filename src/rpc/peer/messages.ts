@@ -24,6 +24,7 @@ import {
   PEER_CONTROL_REQUEST_VITALS_TAG,
   PEER_COPY_RANGE_RESPONSE_FIRST_OFFSET_TAG,
   PEER_COPY_RANGE_RESPONSE_FRAMES_TAG,
+  PEER_COPY_RANGE_RESPONSE_PROGRESS_TAG,
   PEER_RAFT_MESSAGE_IS_QUIESCE_TAG,
   PEER_RAFT_MESSAGE_MESSAGE_TAG,
   PEER_RAFT_MESSAGE_PAYLOAD_CRCS_TAG,
@@ -393,10 +394,10 @@ function checkedSources(
 }
 
 /** There are thousands of frames, so they are not encoded by the library. */
-export function encodeCopyPiece({ firstOffset, frames }: CopyPiece): Encoded {
+export function encodeCopyPiece({ firstOffset, frames, progress }: CopyPiece): Encoded {
   let byteLength = numberBytes(firstOffset);
   let splicedBytes = 0;
-  for (const frame of frames) {
+  for (const frame of progress === undefined ? frames : [...frames, progress]) {
     byteLength += fieldBytes(frame.length);
     if (frame.length >= SPLICED_BYTES_MIN) splicedBytes += frame.length;
   }
@@ -411,6 +412,10 @@ export function encodeCopyPiece({ firstOffset, frames }: CopyPiece): Encoded {
     writer.tag(PEER_COPY_RANGE_RESPONSE_FRAMES_TAG, frame.length);
     writer.putOrSplice(frame);
   }
+  if (progress !== undefined) {
+    writer.tag(PEER_COPY_RANGE_RESPONSE_PROGRESS_TAG, progress.length);
+    writer.putOrSplice(progress);
+  }
   return { parts: writer.finish(), byteLength };
 }
 
@@ -419,15 +424,17 @@ export function decodeCopyPiece(bytes: Uint8Array): CopyPiece {
   const reader = new WireReader();
   reader.open(bytes);
   let firstOffset = 0;
+  let progress: Uint8Array | undefined;
   const frames: Uint8Array[] = [];
   while (reader.at < bytes.length) {
     const tag = reader.readTag();
     if (tag === PEER_COPY_RANGE_RESPONSE_FRAMES_TAG) frames.push(reader.readBytes());
     else if (tag === PEER_COPY_RANGE_RESPONSE_FIRST_OFFSET_TAG)
       firstOffset = reader.readSafeInteger();
+    else if (tag === PEER_COPY_RANGE_RESPONSE_PROGRESS_TAG) progress = reader.readBytes();
     else reader.skip(UNKNOWN_DEPTH_MAX);
   }
-  return { firstOffset, frames };
+  return { firstOffset, frames, ...(progress?.length && { progress }) };
 }
 
 /* The messages of PeerService, and what `cluster/` has for them. */

@@ -19,37 +19,40 @@ const JOINED_MIN = 8;
 /** An open segment that is closed for a rewrite is joined to its predecessor up to this size. */
 const JOINED_BYTES_MAX = MIB;
 
+/** A smaller open segment is always overwritten in place, so that frequent erasures do not close a segment each. */
+const CLOSED_BYTES_MIN = 8 * MIB;
+
 /** A segment with a smaller uncompressed part is not worth rewriting. */
 const UNCOMPRESSED_PART_MIN = 1 / 16;
+
+/** The replica whose files are cleaned. */
+interface Owner {
+  /** False while the files may not change, since they are ahead of the state. */
+  readonly mayReplace: () => boolean;
+  /** Whether the feature level allows records to be overwritten in place. */
+  mayOverwrite(): boolean;
+  /** The files lack the records at these offsets now. */
+  onRemoved(offsets: ExactRanges): void;
+}
 
 export class Cleaner {
   /** Rises whenever records have been removed, which invalidates copies of them in memory. */
   removalCount = 0;
   readonly #topic: StoredPartition;
   readonly #rules: readonly Rule[];
-  readonly #mayReplace: () => boolean;
-  readonly #onRemoved: (offsets: ExactRanges) => void;
-  /** The disk space that the last rewrite has asked for in vain. */
+  readonly #owner: Owner;
+  /** The disk space that compaction has last asked for in vain. */
   #lackedBytes: number | undefined;
 
-  /**
-   * @param rules each sees what the earlier ones remove
-   * @param mayReplace false while the files may not change, since they are ahead of the state
-   */
-  constructor(
-    topic: StoredPartition,
-    rules: readonly Rule[],
-    mayReplace: () => boolean,
-    onRemoved: (offsets: ExactRanges) => void,
-  ) {
-    this.#onRemoved = onRemoved;
+  /** @param rules each sees what the earlier ones remove */
+  constructor(topic: StoredPartition, rules: readonly Rule[], owner: Owner) {
     this.#topic = topic;
     this.#rules = rules;
-    this.#mayReplace = mayReplace;
+    this.#owner = owner;
   }
 
   get isDue(): boolean {
-    return this.#mayReplace() && this.#rules.some((rule) => rule.isDue);
+    return this.#owner.mayReplace() && this.#rules.some((rule) => rule.isDue);
   }
 
   /** Readers must not find in memory what is gone from the files, or erased. */
@@ -67,7 +70,7 @@ export class Cleaner {
    */
   async pass(host: CleanerHost, isQuick = false): Promise<boolean> {
     const { log } = this.#topic;
-    if (!this.isDue) return false;
+    if (!this.isDue || (isQuick && !this.#owner.mayOverwrite())) return false;
     // The log of a restored topic that begins later has a gap in front, until it is saved.
     if (hasGap(log.segments())) await host.save();
     const pass = new Pass(this.#topic, host, isQuick);
@@ -90,7 +93,9 @@ export class Cleaner {
 
   async #begin(pass: Pass): Promise<Sweep[]> {
     const sweeps: Sweep[] = [];
-    const shortage = await this.#shortage(pass.host);
+    // Reading the topic is pointless if the rewrite would fail again.
+    const shortage = this.#lackedBytes && (await shortageOf(pass.host, this.#lackedBytes));
+    if (!shortage) this.#lackedBytes = undefined;
     const due = this.#rules.filter((rule) => rule.isDue && (rule.canBeQuick || !pass.isQuick));
     for (const rule of due) {
       const sweep = shortage && rule.canWait ? undefined : await rule.begin(pass);
@@ -98,18 +103,6 @@ export class Cleaner {
     }
     if (shortage && sweeps.length === 0 && !pass.isQuick) throw shortage;
     return sweeps;
-  }
-
-  /** The error of the last rewrite if it would fail again, which saves reading the topic for it. */
-  async #shortage(host: CleanerHost): Promise<unknown> {
-    try {
-      if (this.#lackedBytes !== undefined) await host.requireRoom(this.#lackedBytes);
-      this.#lackedBytes = undefined;
-      return undefined;
-    } catch (error) {
-      if (!hasReason(error, "DISK_FULL")) throw error;
-      return error;
-    }
   }
 
   async #visit(empty: Visit, sweeps: readonly Sweep[], pass: Pass): Promise<void> {
@@ -121,24 +114,25 @@ export class Cleaner {
       visit = { ...visit, removed: unionOf(visit.removed, offsets) };
     }
     if (visit.compacts || visit.removed.rangeCount > 0) await this.#change(visit, pass);
-    this.#onRemoved(visit.removed);
+    this.#owner.onRemoved(visit.removed);
     for (const [sweep, offsets] of found) await sweep.removed?.(offsets);
   }
 
-  /** The oldest segment to compress that has records at or after `offset`. */
-  nextToCompress(offset: number): SegmentInfo | undefined {
+  /** The oldest closed segment with records at or after `offset` that is to be compressed, or is mostly dead. */
+  nextToShrink(offset: number): SegmentInfo | undefined {
     const { log, state } = this.#topic;
-    if (state.settings.compression !== 1 || state.isRestoring || !this.#mayReplace())
-      return undefined;
+    if (state.isRestoring || !this.#owner.mayReplace()) return undefined;
     const from = Math.max(offset, state.startOffset);
-    return log.segments().find(({ batches, isOpen, nextOffset, storeBytes }) => {
+    return log.segments().find(({ batches, deadBytes = 0, isOpen, nextOffset, storeBytes }) => {
+      if (isOpen || nextOffset <= from) return false;
       const uncompressedBytes = batches?.uncompressedBytes ?? storeBytes;
-      return !isOpen && nextOffset > from && uncompressedBytes > UNCOMPRESSED_PART_MIN * storeBytes;
+      const isUncompressed = uncompressedBytes > UNCOMPRESSED_PART_MIN * storeBytes;
+      return 2 * deadBytes > storeBytes || (state.settings.compression === 1 && isUncompressed);
     });
   }
 
-  /** Every rewrite compresses if the topic does. This one removes nothing. @throws as {@link pass} */
-  compress(segment: SegmentInfo, host: CleanerHost): Promise<void> {
+  /** Every rewrite drops what is dead, and compresses if the topic does. This one removes nothing. @throws as {@link pass} */
+  shrink(segment: SegmentInfo, host: CleanerHost): Promise<void> {
     return this.#change(visitOf([segment]), new Pass(this.#topic, host));
   }
 
@@ -147,23 +141,52 @@ export class Cleaner {
     const { log } = this.#topic;
     for (let first = visit.first; first < visit.end; first = log.firstOffset) {
       try {
-        return await this.#rewrite({ ...visit, first }, pass.host);
+        const segments = visit.segments.filter(({ base }) => base >= first);
+        return await this.#remove({ ...visit, segments, first }, pass);
       } catch (error) {
         if (!isTrimmed(error, first, log)) throw error;
       }
     }
   }
 
-  async #rewrite(visit: Visit, host: CleanerHost): Promise<void> {
+  /** Overwrites the records in place if that costs less, or if the disk has no room for a rewrite. */
+  async #remove(visit: Visit, pass: Pass): Promise<void> {
+    const topic = this.#topic;
+    const { host } = pass;
+    const { compacts, first, end, removed, segments } = visit;
+    const removal = { removed, pace: host.pace, mayReplace: this.#owner.mayReplace };
+    const planOf = ({ base, nextOffset }: SegmentInfo) =>
+      repairing(topic, () => topic.log.planRemoval(base, nextOffset, removal));
+    const [only] = segments.length === 1 ? segments : [];
+    let roomBytes = segments.reduce((sum, one) => sum + one.storeBytes + one.indexBytes, 0);
+    if (only !== undefined && !compacts && removed.rangeCount > 0 && this.#owner.mayOverwrite()) {
+      const plan = await planOf(only);
+      roomBytes = plan.rewriteRoomBytes;
+      const staysOpen = only.isOpen && only.storeBytes < CLOSED_BYTES_MIN;
+      if (plan.prefersOverwriting || staysOpen || (await shortageOf(host, roomBytes))) {
+        // No old files remain, so a start must not apply entries again whose conditions need these records.
+        pass.stateSaved ??= host.save();
+        await pass.stateSaved;
+        if (await repairing(topic, () => topic.log.overwrite(first, end, removal))) return;
+      }
+    } else if (await shortageOf(host, roomBytes)) {
+      roomBytes = 0;
+      for (const segment of segments) roomBytes += (await planOf(segment)).rewriteRoomBytes;
+    }
+    await this.#rewrite(visit, roomBytes, host);
+  }
+
+  /** @param roomBytes about the size of the new files */
+  async #rewrite(visit: Visit, roomBytes: number, host: CleanerHost): Promise<void> {
     const { log, state } = this.#topic;
     const { removed } = visit;
     const write = async () => {
-      const { first, end } = this.#close(visit, host);
+      const { first, end } = this.#close(visit, roomBytes, host);
       const rewriting = {
         isRemoved: (offset: number) => removed.has(offset),
         compresses: state.settings.compression === 1,
-        pace: (bytes: number) => host.pace(bytes),
-        mayReplace: this.#mayReplace,
+        pace: host.pace,
+        mayReplace: this.#owner.mayReplace,
       };
       const freedBytes = await repairing(this.#topic, () => log.rewrite(first, end, rewriting));
       const done = log.compacted ?? NOT_COMPACTED;
@@ -175,16 +198,15 @@ export class Cleaner {
         };
       await host.save();
     };
-    const bytes = visit.segments.reduce((sum, one) => sum + one.storeBytes + one.indexBytes, 0);
-    await host.withRoom(bytes, write).catch((error) => {
-      if (hasReason(error, "DISK_FULL")) this.#lackedBytes = bytes;
+    await host.withRoom(roomBytes, write).catch((error) => {
+      if (hasReason(error, "DISK_FULL") && visit.compacts) this.#lackedBytes = roomBytes;
       throw error;
     });
   }
 
   /** Closes the open segment if the visit includes it. @returns the offsets of the whole segments to rewrite */
-  #close({ first, end }: Visit, host: CleanerHost) {
-    const { log } = this.#topic;
+  #close({ first, end }: Visit, roomBytes: number, host: CleanerHost) {
+    const { log, state } = this.#topic;
     const wasOpen = (log.segments().at(-1)?.base ?? end) < end;
     if (wasOpen) log.roll();
     const segments = log.segments();
@@ -193,13 +215,23 @@ export class Cleaner {
     // Otherwise frequent erasures would leave ever more small segments.
     const joins =
       wasOpen &&
+      first > state.startOffset &&
       previous?.generation !== undefined &&
-      previous.storeBytes + (last?.storeBytes ?? 0) <=
-        Math.min(JOINED_BYTES_MAX, host.segmentBytesMax);
+      previous.storeBytes + roomBytes <= Math.min(JOINED_BYTES_MAX, host.segmentBytesMax);
     return {
       first: joins ? previous.base : toOffset(first),
       end: last?.nextOffset ?? toOffset(end),
     };
+  }
+}
+
+/** The reason why the disk cannot spare so many bytes; undefined if it can. */
+async function shortageOf(host: CleanerHost, bytes: number): Promise<unknown> {
+  try {
+    return await host.requireRoom(bytes);
+  } catch (error) {
+    if (!hasReason(error, "DISK_FULL")) throw error;
+    return error;
   }
 }
 

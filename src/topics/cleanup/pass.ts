@@ -12,6 +12,9 @@ import type { SpillTarget } from "./spill-file.ts";
 /** What is read at once: others wait while it is looked through. */
 const PIECE_BYTES = 256 * KIB;
 
+/** The records that a rule reads at most in a quick pass. */
+export const QUICK_RECORDS_MAX = 16_384;
+
 /** Provides the resources, limits the load, and saves what was done. It rejects to stop, and what was saved stays done. */
 export interface CleanerHost {
   /** Smaller segments are joined up to this size; 0: never. */
@@ -22,7 +25,7 @@ export interface CleanerHost {
   readonly seed: number;
   readonly spill: SpillTarget;
   /** So many bytes were read or written. */
-  pace(bytes: number): Promise<void>;
+  readonly pace: (bytes: number) => Promise<void>;
   /** Runs `write`, which needs so many bytes more, as the only one of the server. @throws DISK_FULL */
   withRoom(bytes: number, write: () => Promise<void>): Promise<void>;
   /** @throws DISK_FULL unless the disk can spare so many bytes */
@@ -57,6 +60,8 @@ export class Pass {
   compacted: Pick<CompactedExtent, "cleanOffset" | "marksBefore">;
   /** Small closed segments that begin below this offset are joined. */
   joinedEnd = 0;
+  /** The checkpoint that precedes the first change in place. */
+  stateSaved: Promise<void> | undefined;
   /** These are called when the pass ends, also if it fails. */
   readonly onEnd: (() => unknown)[] = [];
   readonly #topic: StoredPartition;

@@ -6,7 +6,7 @@ import type { Pass } from "./pass.ts";
 export interface Rule {
   /** Whether the files may have records that the rule removes. */
   readonly isDue: boolean;
-  /** It may need much time and disk space. It runs after the other rules have had a pass, if the disk is short of that. */
+  /** It sits out while the disk has no room for a compaction, so that the other rules can finish. */
   readonly canWait?: boolean;
   /** It takes part in a pass that `Pass.isQuick`. */
   readonly canBeQuick?: boolean;

@@ -9,7 +9,7 @@
  *
  * Between steps 1 and 3, a repair omits these records from what it copies (`cluster/replicas/repair.ts`).
  */
-import type { Pass } from "../cleanup/pass.ts";
+import { type Pass, QUICK_RECORDS_MAX } from "../cleanup/pass.ts";
 import type { Rule, Sweep } from "../cleanup/rule.ts";
 import type { PartitionState } from "../state/partition-state.ts";
 
@@ -36,6 +36,7 @@ export function erasableEndOf({ stableOffset, transactions }: PartitionState): n
 
 /** The rule that erases aborted records. After a restart, it finds its progress by reading them. */
 export class AbortedEraser implements Rule {
+  readonly canBeQuick = true;
   readonly #state: PartitionState;
   #savedEnd = 0;
 
@@ -52,9 +53,11 @@ export class AbortedEraser implements Rule {
     return this.savedEnd < this.#state.transactions.erasedEnd;
   }
 
-  async begin(pass: Pass): Promise<Sweep> {
+  async begin(pass: Pass): Promise<Sweep | undefined> {
     const state = this.#state;
     const [from, end] = [this.savedEnd, state.transactions.erasedEnd];
+    const count = state.transactions.aborted.countBetween(from, end);
+    if (pass.isQuick && count > QUICK_RECORDS_MAX) return undefined;
     return {
       end,
       // Compaction, the sender of a copy or an earlier pass may have removed them already.

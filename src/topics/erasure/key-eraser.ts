@@ -2,7 +2,7 @@
 
 import { NOT_COMPACTED } from "../../storage/log-types.ts";
 import { LatestOffsets } from "../cleanup/latest-offsets.ts";
-import type { Pass, Range } from "../cleanup/pass.ts";
+import { type Pass, QUICK_RECORDS_MAX, type Range } from "../cleanup/pass.ts";
 import type { Rule, Sweep } from "../cleanup/rule.ts";
 import type { KeyIndex } from "../keys/key-index.ts";
 import { ALWAYS_WAIT, UNKNOWN } from "../keys/key-query.ts";
@@ -22,9 +22,6 @@ import type { SupersededRecords } from "./superseded-records.ts";
 
 /** Tombstones that are listed at once. A quick pass takes no more. */
 const LISTED_MAX = 1_000;
-
-/** The records that a quick pass reads at most. */
-const QUICK_RECORDS_MAX = 16_384;
 
 /** The part of the memory for keys that holds offsets, and the memory of an offset while the key index is searched. */
 const OFFSETS_PART = 1 / 4;

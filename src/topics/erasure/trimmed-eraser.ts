@@ -12,6 +12,7 @@ interface Copies {
  * each replica instead. Its request is not stored, so the leader repeats it after a restart.
  */
 export class TrimmedEraser implements Rule {
+  readonly canBeQuick = true;
   readonly #topic: StoredPartition;
   readonly #copies: Copies;
   #wantedIndex = 0;
@@ -56,9 +57,9 @@ export class TrimmedEraser implements Rule {
     if (log.nextOffset === end) log.roll();
     return {
       end,
-      find: async ({ segments }) => {
-        const base = segments.find((one) => one.base < end && end < one.nextOffset)?.base ?? end;
-        const found = await pass.select([[Math.max(base, from), end]]);
+      find: async (visit) => {
+        const first = visit.end > end ? Math.max(visit.first, from) : end;
+        const found = await pass.select([[first, end]]);
         if (found.rangeCount > 0) this.#copies.refuseBefore(end);
         return found;
       },

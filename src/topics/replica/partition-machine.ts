@@ -1,7 +1,7 @@
 import type { BufferPool } from "../../base/buffer-pool.ts";
 import { isMalformed, spansOf } from "../../base/bytes.ts";
 import { assert, elementAt, hasReason, ProglogError } from "../../base/errors.ts";
-import type { HasLevel } from "../../base/features.ts";
+import { type HasLevel, LEVELS } from "../../base/features.ts";
 import { MIB, toOffset } from "../../base/units.ts";
 import {
   type AllocatePayload,
@@ -24,6 +24,7 @@ import type { Log } from "../../storage/log.ts";
 import {
   emptyExtent,
   extentFrom,
+  NOT_COMPACTED,
   type ScrubbedFiles,
   type ScrubVisitor,
 } from "../../storage/log-types.ts";
@@ -42,6 +43,7 @@ import { AbortedEraser } from "../erasure/aborted-eraser.ts";
 import { ErasedFilter } from "../erasure/erased-filter.ts";
 import { KeyEraser } from "../erasure/key-eraser.ts";
 import { OrphanEraser } from "../erasure/orphan-eraser.ts";
+import { encodeProgress } from "../erasure/sent-progress.ts";
 import { SupersededRecords } from "../erasure/superseded-records.ts";
 import { TombstoneRule } from "../erasure/tombstone-rule.ts";
 import { TrimmedEraser } from "../erasure/trimmed-eraser.ts";
@@ -107,6 +109,8 @@ interface ReplicaOptions extends StoredPartition {
   readonly keyFiles: KeyFiles;
   /** Called at the first search of the key index. */
   readonly onFirstKeyRead?: () => void;
+  /** Called while an entry is applied that begins an erasure of keys. */
+  readonly onKeysErased?: () => void;
   /** Replaces {@link SPLIT_BYTES_MIN}. */
   readonly splitBytesMin?: number | undefined;
   /** Without it, consumer groups read nothing ahead. */
@@ -240,8 +244,11 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
         this.trimmedEraser,
         new TombstoneRule(options, this),
       ],
-      () => this.mayReplaceFiles,
-      (removed) => this.keys.noteErased(removed),
+      {
+        mayReplace: () => this.mayReplaceFiles,
+        mayOverwrite: () => options.hasLevel(LEVELS.overwriting),
+        onRemoved: (removed) => this.keys.noteErased(removed),
+      },
     );
     this.backlogMemory = options.backlogMemory ?? new BacklogMemory(0, options.clock);
     this.fingerprints = new Fingerprints(state);
@@ -399,6 +406,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   #removalPlanned({ kind }: PartitionCommand, index: number): void {
     this.copies.removalPlanned(index);
     if (!KEY_ERASURES.includes(kind)) return;
+    this.#options.onKeysErased?.();
     this.erasureCount += 1;
     this.cleaner.dropFromMemory(this.state.keyErasure.recordsEnd);
   }
@@ -646,10 +654,13 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       const { startOffset } = this.state;
       throw outOfRange(this.#options.name, endOffset, { firstOffset: startOffset, nextOffset });
     }
+    const { keysErasedOffset = 0 } = this.compactor.done;
+    const progress =
+      keysErasedOffset > 0 && encodeProgress(keysErasedOffset, this.state.keyErasure);
     let next = firstOffset;
     try {
       for await (const piece of this.#log.stored({ firstOffset, endOffset })) {
-        yield piece;
+        yield progress ? { ...piece, progress } : piece;
         next = endOfFrames(piece);
       }
     } catch (error) {
@@ -730,13 +741,17 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.#captured = undefined;
     // Retention removes whole segments, so the copy must already have the topic's segment size.
     this.#configure(settings);
-    const received = await this.#received.receive({ startOffset, nextOffset }, source);
-    const { compacted } = received;
-    const keysErasedOffset = repeatedFrom(this.state.keyErasure, state.keyErasure);
+    const received = await this.#received.receive(state, source);
+    const { compacted = NOT_COMPACTED } = received;
+    const ownOffset = compacted.keysErasedOffset ?? 0;
+    const keysErasedOffset = Math.max(
+      Math.min(ownOffset, repeatedFrom(this.state.keyErasure, state.keyErasure)),
+      this.#received.keysErasedOffset,
+    );
     const extent =
-      compacted && keysErasedOffset < (compacted.keysErasedOffset ?? 0)
-        ? { ...received, compacted: { ...compacted, keysErasedOffset } }
-        : received;
+      keysErasedOffset === ownOffset
+        ? received
+        : { ...received, compacted: { ...compacted, keysErasedOffset } };
     const captured = { startOffset, nextOffset, extent, state: bytes, ...repeatedOf(state) };
     this.#prepared.set(captured, state);
     return captured;
@@ -748,6 +763,10 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     const { keyErasure } = this.state;
     this.state.become(this.#prepared.get(captured) ?? PartitionState.decode(captured.state));
     this.keyEraser.followErasure(keyErasure);
+    if (this.#received.keysErasedOffset > 0) {
+      this.#log.compacted = captured.extent.compacted;
+      this.#savedCompacted = captured.extent.compacted;
+    }
     if (this.state.keyErasure.endOffset > 0) this.erasureCount += 1;
     this.effectiveSettings = this.#configure();
     this.copies.stateReplaced();

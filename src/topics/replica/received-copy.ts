@@ -8,8 +8,11 @@
 import { ProglogError } from "../../base/errors.ts";
 import { MIB, toOffset } from "../../base/units.ts";
 import type { CopySource } from "../../raft/state-machine.ts";
+import type { StoredFrames } from "../../storage/frame-run.ts";
 import type { Log } from "../../storage/log.ts";
 import { extentEnd, extentFrom, type LogExtent } from "../../storage/log-types.ts";
+import { keysErasedIn } from "../erasure/sent-progress.ts";
+import { type KeyErasure, repeatedFrom } from "../state/erasure-point.ts";
 
 /** A copy waits for the disk after this many bytes. The journal would otherwise wait behind the sync of all of them. */
 const UNSYNCED_BYTES_MAX = 2 * MIB;
@@ -26,6 +29,7 @@ export interface UnfinishedCopy {
 interface SnapshotRange {
   readonly startOffset: number;
   readonly nextOffset: number;
+  readonly keyErasure: KeyErasure;
 }
 
 export class ReceivedCopy {
@@ -33,6 +37,8 @@ export class ReceivedCopy {
   readonly #onCutOff: () => Promise<void>;
   #unfinished: UnfinishedCopy | undefined;
   #cutting: Promise<void> | undefined;
+  /** The least progress of the senders, as of that erasure. It is unknown if the log has other records too. */
+  #erased: { offset: number; readonly point: KeyErasure } | undefined;
 
   /** @param onCutOff is called before copied records are cut off. Afterwards nothing on disk refers to them */
   constructor(log: Log, found: UnfinishedCopy | undefined, onCutOff: () => Promise<void>) {
@@ -51,6 +57,11 @@ export class ReceivedCopy {
     return this.#unfinished?.firstOffset ?? 0;
   }
 
+  /** The files of the snapshot that was received lack what the tombstones below this offset erase; 0 if that is unknown. */
+  get keysErasedOffset(): number {
+    return this.#erased?.offset ?? 0;
+  }
+
   /** Segments that end above this offset must not be deleted, because {@link cutOff} returns to one of them. */
   get deletableEnd(): number {
     const copy = this.#unfinished;
@@ -66,7 +77,7 @@ export class ReceivedCopy {
    */
   async receive(range: SnapshotRange, source: CopySource): Promise<LogExtent> {
     const log = this.#log;
-    const { startOffset } = range;
+    const { startOffset, keyErasure: point } = range;
     const { snapshotIndex } = source;
     const isOlder = snapshotIndex < (this.#unfinished?.snapshotIndex ?? 0);
     // If replicas differ, even a newer snapshot can have records that the earlier attempt has skipped as trimmed.
@@ -74,10 +85,21 @@ export class ReceivedCopy {
     const before = this.#unfinished?.before ?? log.extent();
     const isBeyond = startOffset > log.nextOffset;
     const firstOffset = isBeyond ? startOffset : this.firstOffset;
+    const earlier = this.#unfinished && this.#erased;
+    const erased =
+      isBeyond || log.nextOffset === 0
+        ? { offset: point.endOffset, point }
+        : earlier && {
+            offset: Math.min(earlier.offset, repeatedFrom(earlier.point, point)),
+            point,
+          };
+    this.#erased = erased;
     this.#unfinished = { before, snapshotIndex, firstOffset };
     try {
       if (isBeyond) log.beginAt(toOffset(startOffset));
-      await copyRecords(log, range, source);
+      await copyRecords(log, range, source, ({ progress }) => {
+        if (erased) erased.offset = Math.min(erased.offset, keysErasedIn(progress, point));
+      });
       return extentFrom(log.extent(), toOffset(startOffset));
     } finally {
       if (log.nextOffset === extentEnd(before)) this.#unfinished = undefined;
@@ -109,6 +131,7 @@ async function copyRecords(
   log: Log,
   { startOffset, nextOffset }: SnapshotRange,
   { copy, signal, isSaveDue, save, checkSpace }: CopySource,
+  onPiece: (piece: StoredFrames) => void,
 ): Promise<void> {
   if (log.nextOffset < nextOffset) {
     // Before the first record is written: without this note a start would take records that are ahead of the journal
@@ -122,6 +145,7 @@ async function copyRecords(
       signal.throwIfAborted();
       const bytes = piece.frames.reduce((sum, { length }) => sum + length, 0);
       await checkSpace?.(bytes, freesFiles);
+      onPiece(piece);
       log.appendCopied(piece);
       while (!log.hasRoom()) await log.whenRoom();
       unsyncedBytes += bytes;

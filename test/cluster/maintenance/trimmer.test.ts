@@ -83,13 +83,13 @@ test("a copy of a compacted topic is as small as the original, and its leader ke
 test("a leader that has not compressed its files keeps what the previous leader would keep", async (t) => {
   const world = await start(t, { compression: 1 });
   await world.grow();
-  t.mock.method(world.replicaOn("c").cleaner, "nextToCompress", () => undefined);
+  t.mock.method(world.replicaOn("c").cleaner, "nextToShrink", () => undefined);
   await world.append(400, String, "compressible ".repeat(20));
   await world.rounds(3);
   await world.update({ retentionBytes: 32 * KIB });
   await world.rounds(2);
   await world.cluster.stop("c");
-  t.mock.method(Cleaner.prototype, "nextToCompress", () => undefined);
+  t.mock.method(Cleaner.prototype, "nextToShrink", () => undefined);
   await world.cluster.start("c", withDefaults());
   await world.rounds(2);
   await world.lead("c");

@@ -118,6 +118,7 @@ export class Mirror {
   readonly keyBytesMax: number;
   fs: SimFileSystem;
   appliedIndex = 1;
+  featureLevel = Number.POSITIVE_INFINITY;
   #log: Log | undefined;
   #replica: PartitionMachine | undefined;
   #recent: RecentRecords | undefined;
@@ -156,7 +157,7 @@ export class Mirror {
     this.#log = log;
     this.#recent = new RecentRecords(new RecentRecordsMemory(MIB), MIB);
     this.#replica = new PartitionMachine({
-      hasLevel: () => true,
+      hasLevel: (level) => level <= this.featureLevel,
       name: "t",
       log,
       clock,
@@ -216,8 +217,8 @@ export class Mirror {
       ...changes,
     };
     await clean(this.replica, host);
-    for (let next = cleaner.nextToCompress(0); next !== undefined; next = cleaner.nextToCompress(0))
-      await cleaner.compress(next, host);
+    for (let next = cleaner.nextToShrink(0); next !== undefined; next = cleaner.nextToShrink(0))
+      await cleaner.shrink(next, host);
   }
 
   /** Cuts the power, or kills the process, and opens what is left. */
