@@ -136,8 +136,8 @@ test(
     assert.equal(rangeCountOf(leader.node), 4);
 
     cluster.cutPower(leader.name);
-    const path = cluster.files(damaged, "t").find((file) => file.endsWith("00.1.log"));
-    await cluster.damage(damaged, path ?? assert.fail("no rewritten segment"), 10);
+    const path = cluster.files(damaged, "t").find((file) => file.endsWith("00.log"));
+    await cluster.damage(damaged, path ?? assert.fail("no first segment"), 10);
     assert.deepEqual(await cluster.run(stored(cluster.node(damaged))), KEPT);
 
     await cluster.start(leader.name, SHORT);

@@ -132,7 +132,7 @@ for (const [name, settings] of [
   ["a scan", {}],
   ["the key index", { keyIndex: KEY_INDEX_ON }],
 ] as const) {
-  test(`the setting covers earlier tombstones, and only their segments are rewritten (${name})`, async (t) => {
+  test(`the setting covers earlier tombstones, and only their segments change (${name})`, async (t) => {
     const cluster = await start(t, {
       ...settings,
       maxSegmentRecords: 2,
@@ -142,13 +142,15 @@ for (const [name, settings] of [
     for (const first of [large, "ann=secret", large, "ann"]) await append(cluster, [first, large]);
     await cluster.clock.advance(LAG_MS);
     const before = stores(cluster);
+    const contentOf = (path: string) => `${cluster.server("a").fs.dump().get(path)}`;
+    const contents = before.map(contentOf);
     assert.ok(isStored(cluster, "a", "secret"));
     const { node } = await cluster.leads("t");
     await cluster.run(node.topics.update("t", { eraseDeletedKeys: 1 }, []));
     await cluster.clock.advance(LAG_MS);
     assert.equal(isStored(cluster, "a", "secret"), false);
     assert.deepEqual(
-      before.filter((path) => !stores(cluster).includes(path)),
+      before.filter((path, at) => contentOf(path) !== contents[at]),
       [before[1]],
     );
     assert.equal((await read(cluster, "a")).length, 7);
@@ -184,15 +186,15 @@ test("a replica that has not rewritten its files hides the records, and is repor
   assert.ok(NAMES.every((name) => !isStored(cluster, name, "secret")));
 });
 
-test("while the files are rewritten, reads search the index only for later tombstones", async (t) => {
+test("while the records are being removed, reads search the index only for later tombstones", async (t) => {
   const cluster = await start(t);
   const { promise: gate, resolve: open } = Promise.withResolvers<void>();
-  const { rewrite } = Log.prototype;
-  const stalled: typeof rewrite = async function (this: Log, ...given) {
+  const { overwrite } = Log.prototype;
+  const stalled: typeof overwrite = async function (this: Log, ...given) {
     await gate;
-    return await rewrite.apply(this, given);
+    return await overwrite.apply(this, given);
   };
-  t.mock.method(Log.prototype, "rewrite", stalled);
+  t.mock.method(Log.prototype, "overwrite", stalled);
   try {
     await append(cluster, ["ann=secret", "bob=secret", "ann", "ann=new"]);
     await cluster.clock.advance(LAG_MS);
