@@ -29,7 +29,9 @@ async function start(t: TestContext, names: readonly string[], settings: object 
   const erase = async (topic: string, key: string) => {
     await append(topic, key);
     const { machine, raft } = replicaOf(topic, (await cluster.leads(topic)).name);
-    await cluster.run(raft.propose({ kind: "erase-keys", endOffset: machine.state.nextOffset }));
+    await cluster.run(
+      raft.propose({ kind: "erase-keys", endOffset: machine.state.nextOffset }, {}),
+    );
   };
   const isStored = (topic: string, text: string, name = "a") => {
     const files = cluster.server(name).fs.dump();
@@ -102,12 +104,12 @@ test("a postponed compaction reports the space that it has compared", async (t) 
   const { machine, handle } = replicaOf("files");
   const { fs } = cluster.server("a");
   await cluster.run(handle.compact({ endOffset: 3, cleanOffset: 0, marksBefore: 0 }));
-  let freeBytes = 400 * KIB;
+  let freeBytes = 100 * KIB;
   t.mock.method(fs, "space", async () => ({ freeBytes, totalBytes: 100 * MIB }));
   const warn = t.mock.method(cluster.node("a").work.logger, "warn");
   await cluster.clock.advance(2_000);
   const text = warn.mock.calls.map((call) => `${call.arguments[2]}`).join();
-  const neededBytes = Number(/409600 bytes free, but (\d+) are needed/.exec(text)?.[1]);
+  const neededBytes = Number(/102400 bytes free, but (\d+) are needed/.exec(text)?.[1]);
   freeBytes = neededBytes - 1;
   await cluster.clock.advance(2_000);
   assert.equal(machine.isCompacting, true);

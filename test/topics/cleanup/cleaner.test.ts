@@ -43,7 +43,7 @@ test("a segment is rewritten once for compaction and for more deleted keys than 
     keys.map((_, at) => `key ${(at * 7) % 400}`),
   );
   history.add({ kind: "compact", endOffset, cleanOffset: 0, marksBefore: 0 });
-  const mirror = await open(history, SMALL, 4 * KIB);
+  const mirror = await open(history, SMALL, 8 * KIB);
   mirror.featureLevel = 25;
   const rewrite = t.mock.method(mirror.log, "rewrite");
   await mirror.compact({ segmentBytesMax: 0 });
