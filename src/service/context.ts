@@ -149,7 +149,11 @@ export interface Change {
 
 /** What the audit log records of a deletion. */
 export interface Deletion {
-  readonly deed: "Deleted keys" | "Deleted and erased keys" | "Made streams expire";
+  readonly deed:
+    | "Deleted keys"
+    | "Deleted and erased keys"
+    | "Made keys expire"
+    | "Made streams expire";
   readonly topic: string;
   readonly keyCount: number;
   /** The unfinished jobs that were canceled. */

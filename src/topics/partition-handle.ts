@@ -82,7 +82,7 @@ import {
 import { type AnnotatedBatch, annotateBatch } from "./records/server-headers.ts";
 import { nameOfDeletionsKey } from "./records/stream-keys.ts";
 import { findStreamRecords, refuseStreamRecords } from "./records/stream-records.ts";
-import { findExpiring } from "./records/ttl.ts";
+import { countExpiring } from "./records/ttl.ts";
 import { PartitionUsage } from "./records/usage.ts";
 import type { PartitionChanges } from "./replica/changes.ts";
 import type { PartitionMachine } from "./replica/partition-machine.ts";
@@ -331,7 +331,7 @@ export class PartitionHandle implements Partition {
     const { since } = unchanged;
     // Reading the keys would have to wait for the held appends.
     if (this.#replica.isFarBack(since) || !this.#replica.conflicts.isKnown(since)) return false;
-    const batch = { records: encodeRecords(fields), unchanged, mayHaveTtl: false };
+    const batch = { records: encodeRecords(fields), unchanged, mayHaveTtl: false, isOwn: true };
     const sender = { writer: SERVER_WRITER, usesStreamRecords: true };
     try {
       await this.#append(batch, undefined, { sender });
@@ -440,7 +440,7 @@ export class PartitionHandle implements Partition {
       tombstones = marked && this.#factsOf(marked);
       streamRecords = this.#streamRecordsOf(sent, batch, options);
       annotated = this.#annotate(sent, batch, options.sender);
-      recordBytes = this.#check(annotated?.records ?? sent, sent);
+      recordBytes = this.#check(annotated?.records ?? sent, sent, batch.isOwn);
       if (producer !== undefined) checkProducerId(producer.id);
       if (unchanged !== undefined) {
         const { since } = unchanged;
@@ -524,7 +524,7 @@ export class PartitionHandle implements Partition {
     if (mayHaveTtl === false || sent instanceof KeptBatch) return undefined;
     // Below the feature level, even a `ttl` of 0 is refused.
     const isRefused = mayHaveTtl && !this.#hasLevel(LEVELS.keyExpiry);
-    return isRefused || findExpiring(sent) >= 0 ? true : undefined;
+    return isRefused || countExpiring(sent, 1) > 0 ? true : undefined;
   }
 
   get #isStamped(): boolean {
@@ -1071,13 +1071,15 @@ export class PartitionHandle implements Partition {
    * @param sent the records without the server's headers
    * @returns bytes of the records
    */
-  #check(records: RecordSpans, sent: RecordSpans): number {
+  #check(records: RecordSpans, sent: RecordSpans, isOwn = false): number {
     if (this.#gone !== undefined) throw this.#gone;
     const { starts, ends, count } = records;
     if (count === 0) {
       throw new ProglogError("BATCH_EMPTY", "Cannot append: the batch has no records");
     }
-    const { maxRecordBytes } = this.#replica.effectiveSettings;
+    const maxRecordBytes = isOwn
+      ? RECORD_BYTES_MAX
+      : this.#replica.effectiveSettings.maxRecordBytes;
     const bodyBytesMax = maxRecordBytes - ENVELOPE_BYTES_MAX;
     let bytes = 0;
     let largest = 0;

@@ -92,6 +92,8 @@ export interface ProduceBatch {
   readonly mayHaveTombstones?: boolean | undefined;
   /** False saves the search for the field `ttl`. */
   readonly mayHaveTtl?: boolean | undefined;
+  /** The server has made its records. They may exceed `maxRecordBytes`, because a key must expire even if its tombstone does. */
+  readonly isOwn?: boolean;
   /** Its tombstones are null values of a Kafka producer. */
   readonly isFromKafka?: boolean | undefined;
   /**

@@ -5,9 +5,9 @@ import { STREAM_STATE_PREFIX, topicOfName } from "../../base/partitions.ts";
 import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
 import { isTombstone } from "../../topics/records/record.ts";
 import { findStreamRecords } from "../../topics/records/stream-records.ts";
-import { ttlMsOf } from "../../topics/records/ttl.ts";
+import { countExpiring, ttlMsOf } from "../../topics/records/ttl.ts";
 import { nameOfKey, WHOLE_TOPIC } from "../access/topic-use.ts";
-import type { RequestContext } from "../context.ts";
+import type { Deletion, RequestContext } from "../context.ts";
 
 interface CheckedBatch {
   readonly records: RecordSpans;
@@ -46,20 +46,21 @@ export function keysToAuthorize(batch: CheckedBatch, isImport: boolean): readonl
   return hasStates ? WHOLE_TOPIC.names : [...deletedKeysOf(batch), ...expiringKeysOf(batch)];
 }
 
-/** Logs the deletions of a batch when `appending` has ended. @param name of a topic or a partition */
+/** Logs the deletions and deadlines of a batch when `appending` has ended. @param name of a topic or a partition */
 export function auditDeletions(
   name: string,
   batch: CheckedBatch,
   appending: Promise<unknown>,
   context: RequestContext,
 ): void {
-  if (batch.mayHaveTombstones === false) return;
+  const { guard } = context.server;
+  if (guard === undefined || (batch.mayHaveTombstones === false && batch.mayHaveTtl === false))
+    return;
+  const log = (deed: Deletion["deed"], keyCount: number) => {
+    if (keyCount > 0)
+      guard.deletes(context, { deed, topic: topicOfName(name), keyCount }, appending);
+  };
   const keys = deletedKeysOf(batch).filter((key) => key && !key.startsWith(STREAM_STATE_PREFIX));
-  if (keys.length === 0) return;
-  const deletion = {
-    deed: "Deleted keys",
-    topic: topicOfName(name),
-    keyCount: keys.length,
-  } as const;
-  context.server.guard?.deletes(context, deletion, appending);
+  log("Deleted keys", keys.length);
+  if (batch.mayHaveTtl !== false) log("Made keys expire", countExpiring(batch.records));
 }

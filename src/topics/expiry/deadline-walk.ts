@@ -21,6 +21,9 @@ import { TombstoneWriter } from "./tombstone-writer.ts";
 
 const AHEAD_US = SECOND_US;
 
+/** If the timers have no room, the walk does not search ahead until the seconds that it has searched have passed. */
+const CROWDED_MS = 3_000;
+
 /** The least time between two entries that say how far the walk has come. */
 const RECORD_MS = 10_000;
 
@@ -57,8 +60,7 @@ export class DeadlineWalk implements Evictable {
   #late: Span;
   /** Where the running search has begun. */
   #searchingUs = NEVER;
-  /** The timers had no room. Until this time, the walk does not search ahead. */
-  #crowdedUntilUs = 0;
+  #crowdedUntilMs = 0;
   /** The first second of the keys that the running search has had to leave. */
   #leftUs = NEVER;
   #restsUntilMs = 0;
@@ -128,12 +130,14 @@ export class DeadlineWalk implements Evictable {
   }
 
   #untilUs(): number {
-    const nowUs = this.#partition.clock.wallUs();
-    return secondOf(nowUs < this.#crowdedUntilUs ? nowUs : nowUs + AHEAD_US + SECOND_US);
+    const { clock } = this.#partition;
+    const isCrowded = clock.monotonicMs() < this.#crowdedUntilMs;
+    return secondOf(clock.wallUs() + (isCrowded ? 0 : AHEAD_US + SECOND_US));
   }
 
   async #expireTimers(): Promise<void> {
-    const due = this.timers.dueAt(this.#partition.clock.wallUs());
+    const { clock, host } = this.#partition;
+    const due = this.timers.dueAt(clock.wallUs(), host.doubtOf);
     for (let at = 0; at < due.length; at += PAGE_KEYS)
       await this.#settle(due.slice(at, at + PAGE_KEYS));
     if (due.length > 0) this.timers.refresh();
@@ -191,14 +195,15 @@ export class DeadlineWalk implements Evictable {
     this.#hasAdvanced = true;
     for (const one of page) timers.delete(one);
     const { memory } = replica.keys;
-    for (const { candidate, expiring, dueUs } of remaining) {
+    for (const { candidate, expiring } of remaining) {
       const { offset = candidate.offset, deadlineUs = NEVER } = expiring ?? {};
       // After an abort, the latest record is an earlier one. The walk has yet to reach it if it lives longer.
       if (offset !== candidate.offset && deadlineUs >= this.#horizonUs) continue;
       const listedUs = Math.min(candidate.listedUs, secondOf(deadlineUs));
       const name = expiring?.key ?? nameOfListed(candidate);
+      const { deadlineUs: dueUs = listedUs, timeUs = listedUs } = expiring ?? {};
       if (timers.bytes >= memory.bufferBytesMax) this.#leave(listedUs);
-      else timers.add({ key: candidate.key, offset, listedUs, dueUs, name });
+      else timers.add({ key: candidate.key, offset, listedUs, dueUs, timeUs, name });
     }
     if (timers.bytes > 0) memory.used(this, timers.bytes);
     else memory.forget(this);
@@ -210,7 +215,7 @@ export class DeadlineWalk implements Evictable {
   #leave(listedUs: number): void {
     this.#nextUs = Math.min(this.#nextUs, listedUs);
     this.#leftUs = Math.min(this.#leftUs, listedUs);
-    this.#crowdedUntilUs = this.#partition.clock.wallUs() + AHEAD_US + 2 * SECOND_US;
+    this.#crowdedUntilMs = this.#partition.clock.monotonicMs() + CROWDED_MS;
   }
 
   async #record(): Promise<void> {
@@ -221,7 +226,7 @@ export class DeadlineWalk implements Evictable {
     this.#recordedMs = clock.monotonicMs();
     this.#hasAdvanced = false;
     const beforeUs = secondOf(Math.min(this.#horizonUs, this.knownUntilUs, this.timers.listedUs));
-    if (beforeUs <= (replica.state.deadlines?.beforeUs ?? 0)) return;
+    if (beforeUs === (replica.state.deadlines?.beforeUs ?? 0)) return;
     const endOffset = replica.state.nextOffset;
     await raft.propose({ kind: "walked-deadlines", beforeUs, endOffset }, { bytes: 64 });
   }

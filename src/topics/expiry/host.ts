@@ -16,10 +16,20 @@ export const PAGE_KEYS = 1_000;
 export const TOUCHED_KEYS = struct({ keys: listOf(BYTES), isPrefix: FLAG });
 export type TouchedKeys = Decoded<typeof TOUCHED_KEYS>;
 
+/** By how many microseconds the wall clock may be ahead, for a lifetime that began at this append time. */
+export type Doubt = (appendTimeUs: number, lifetimeMs: number) => number;
+
+/** Whether a lifetime has ended by every clock that may be right. */
+export function isOver(startUs: number, deadlineUs: number, nowUs: number, doubt: Doubt): boolean {
+  return (
+    deadlineUs <= nowUs && deadlineUs + doubt(startUs, (deadlineUs - startUs) / 1_000) <= nowUs
+  );
+}
+
 /** What the expiry of a partition's keys needs of its server. */
 export interface ExpiryHost {
-  /** Returns by how much the wall clock may be ahead now, for a lifetime that began at this append time. */
-  doubtOf(): (appendTimeUs: number, lifetimeMs: number) => number;
+  /** The result is valid only now. */
+  readonly doubtOf: () => Doubt;
   /**
    * Asks the leader to expire those of the keys that are overdue.
    * @returns the end of its log afterwards, or undefined if it has not finished or was not reached

@@ -147,7 +147,7 @@ export class KeyExpiry {
     nowUs: number,
     caller: Abortable | undefined,
   ): Promise<void> {
-    const { clock, replica } = this.#partition;
+    const { clock, host, replica } = this.#partition;
     const { keys, state } = replica;
     const all = hasStreams(state) ? [...prefixes, ...prefixes.map(stateKeyOf)] : prefixes;
     for (const range of all.map(recordsOfPrefix)) {
@@ -163,7 +163,7 @@ export class KeyExpiry {
       }
     }
     const due = walk.timers
-      .dueAt(nowUs)
+      .dueAt(nowUs, host.doubtOf)
       .filter(({ name }) => prefixes.some((prefix) => mayBeginWith(name, prefix)));
     for (let at = 0; at < due.length; at += PAGE_KEYS)
       await walk.writer.settle(due.slice(at, at + PAGE_KEYS), { caller });

@@ -17,6 +17,9 @@ import { firstTimedOf, hasTtlAt } from "../state/deadlines.ts";
 
 const READ_BYTES = 256 * KIB;
 
+/** A look at several keys is given up when they exceed this size. The index does not say how long a key is. */
+const KEY_BYTES_MAX = 512 * KIB;
+
 /** A key that may be overdue. */
 export interface Candidate {
   /** Its records. */
@@ -63,6 +66,7 @@ export class LatestDeadlines {
   /** The candidates that are timer records of streams. Their verdicts are those of the streams. */
   readonly timers = new Set<Candidate>();
   readonly #replica: PartitionMachine;
+  #keyBytes = 0;
 
   constructor(replica: PartitionMachine) {
     this.#replica = replica;
@@ -71,8 +75,11 @@ export class LatestDeadlines {
     replica.conflicts.isKnown(this.since);
   }
 
-  /** @throws DRAINING; the errors of a read, except those of corrupt records */
-  async of(candidates: readonly Candidate[]): Promise<Verdict[]> {
+  /**
+   * @returns undefined if there are several keys, and they take too much memory
+   * @throws DRAINING; the errors of a read, except those of corrupt records
+   */
+  async of(candidates: readonly Candidate[]): Promise<Verdict[] | undefined> {
     const from = candidates.reduce((low, { offset = 0 }) => Math.min(low, offset), this.since);
     const keys = candidates.map(({ key }) => key);
     // An aborted record may hide an earlier one in the listing.
@@ -82,7 +89,9 @@ export class LatestDeadlines {
       const { offset = last } = elementAt(candidates, at);
       return last > offset && this.#isCommitted(last) ? NONE : last;
     });
-    const found = await this.#read(offsets);
+    const isTooLarge = () => candidates.length > 1 && this.#keyBytes > KEY_BYTES_MAX;
+    const found = await this.#read(offsets, isTooLarge);
+    if (isTooLarge()) return undefined;
     const isOfStream = found.map((one) => typeof one === "object" && one.state !== undefined);
     const streams = await this.#streamsOf(found.filter((_, at) => isOfStream[at]) as Found[]);
     return found.map((one, at) => {
@@ -149,7 +158,7 @@ export class LatestDeadlines {
   }
 
   /** The index may list records that are gone. @param offsets may include {@link NONE} */
-  async #read(offsets: readonly number[]): Promise<Reading[]> {
+  async #read(offsets: readonly number[], mustStop = () => false): Promise<Reading[]> {
     const { keys, state, uncommitted } = this.#replica;
     const found = new Map<number, Reading>();
     const wanted = new Set<number>();
@@ -158,7 +167,10 @@ export class LatestDeadlines {
       if (this.#isCommitted(offset)) wanted.add(offset);
       else found.set(offset, UNDECIDED);
     }
-    for (let rest = [...wanted].sort((one, other) => one - other); rest.length > 0;) {
+    for (
+      let rest = [...wanted].sort((one, other) => one - other);
+      rest.length > 0 && !mustStop();
+    ) {
       let doneCount = 1;
       try {
         const read = await uncommitted.readScattered(rest, { bytesMax: READ_BYTES });
@@ -188,7 +200,8 @@ export class LatestDeadlines {
     const hasTtl = hasTtlAt(this.#replica.state.deadlines, offset);
     const deadlineUs = deadlineUsOf(record, 0, record.length, place, timeUs, hasTtl);
     // A copy, so that the keys of a page keep no records in memory.
-    const key = Uint8Array.prototype.slice.call(record, place.start, place.end);
+    const key = new Uint8Array(record.subarray(place.start, place.end));
+    this.#keyBytes += key.length;
     const isState = deadlineUs < NEVER && namesStates(key);
     const state = isState ? decodeTimedState(valueOfRecord(record)) : undefined;
     return { key, offset, timeUs, deadlineUs, state };

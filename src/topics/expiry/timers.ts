@@ -3,14 +3,17 @@ import type { ListedDeadline } from "../keys/deadline-search.ts";
 import { INDEXED_KEY_BYTES_MAX, stemOf } from "../keys/key-format.ts";
 import { NEVER } from "../records/deadlines.ts";
 import { nameOfStateKey } from "../records/stream-keys.ts";
+import { type Doubt, isOver } from "./host.ts";
 
 /** The memory of a timer beside its keys. */
 const TIMER_BYTES = 400;
 
 /** A key that is checked again at a time. */
 export interface Timer extends ListedDeadline {
-  /** By the wall clock. */
+  /** The deadline. If that is not known, it is {@link listedUs}. */
   readonly dueUs: number;
+  /** The append time from which the lifetime counts. */
+  readonly timeUs: number;
   /** The key that expires, or its first bytes. For an HTTP stream, it is the name. */
   readonly name: Uint8Array;
 }
@@ -30,7 +33,7 @@ function hashOf(bytes: Uint8Array, start = 0, end = bytes.length): number {
 /** The keys that the walk has passed, but that could not expire yet. Most are due within two seconds. */
 export class Timers {
   bytes = 0;
-  /** No timer is due before this. */
+  /** No timer has an earlier deadline. */
   dueUs = NEVER;
   /** By the offset of the record. */
   readonly #timers = new Map<number, Timer>();
@@ -75,8 +78,10 @@ export class Timers {
     for (const timer of this.#timers.values()) this.#note(timer);
   }
 
-  dueAt(nowUs: number): Timer[] {
-    return nowUs < this.dueUs ? [] : [...this.#timers.values()].filter((one) => one.dueUs <= nowUs);
+  dueAt(nowUs: number, doubtOf: () => Doubt): Timer[] {
+    if (nowUs < this.dueUs) return [];
+    const doubt = doubtOf();
+    return [...this.#timers.values()].filter((one) => isOver(one.timeUs, one.dueUs, nowUs, doubt));
   }
 
   /** Hot. False if the key in [start, end) has no timer that is due. */

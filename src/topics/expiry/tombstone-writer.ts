@@ -1,13 +1,19 @@
 import type { Abortable } from "../../base/abortable.ts";
 import { elementAt, ProglogError } from "../../base/errors.ts";
 import { LEVELS } from "../../base/features.ts";
-import { stemOf } from "../keys/key-format.ts";
+import { INDEXED_KEY_BYTES_MAX, stemOf } from "../keys/key-format.ts";
 import { CAUSE_EXPIRY } from "../records/deletion-cause.ts";
 import type { RecordFields } from "../records/record.ts";
 import { timerValueOf } from "../records/stream-expiry.ts";
 import { DELETED_LABEL, stateKeyOf, timerKeyOf } from "../records/stream-keys.ts";
-import type { ExpiringPartition } from "./host.ts";
-import { type Candidate, type Expiring, LatestDeadlines, UNDECIDED } from "./latest-deadlines.ts";
+import { type ExpiringPartition, isOver } from "./host.ts";
+import {
+  type Candidate,
+  type Expiring,
+  LatestDeadlines,
+  UNDECIDED,
+  type Verdict,
+} from "./latest-deadlines.ts";
 
 /** The attempts for a single key whose condition fails although it stays overdue. */
 const ATTEMPTS_MAX = 8;
@@ -15,9 +21,8 @@ const ATTEMPTS_MAX = 8;
 /** A key that is not due yet, or that is {@link UNDECIDED}. */
 export interface Remaining<C extends Candidate> {
   readonly candidate: C;
+  /** It has only the first bytes of a long key. */
   readonly expiring: Expiring | undefined;
-  /** When it is due by the wall clock. */
-  readonly dueUs: number;
 }
 
 interface Settling {
@@ -50,11 +55,14 @@ export class TombstoneWriter {
     if (options.caller?.reason !== undefined) throw options.caller.reason;
     if (candidates.length === 0) return [];
     const look = new LatestDeadlines(this.#partition.replica);
-    const { records, keys, expired, remaining } = await this.#plan(look, candidates, options);
-    const unchanged = { since: look.since, keys };
-    if (records.length === 0 || (await this.#partition.append(records, unchanged))) {
-      this.#partition.expired(expired.size);
-      return remaining;
+    const verdicts = await look.of(candidates);
+    if (verdicts !== undefined) {
+      const plan = await this.#plan(look, candidates, verdicts, options);
+      const unchanged = { since: look.since, keys: plan.keys };
+      if (plan.records.length === 0 || (await this.#partition.append(plan.records, unchanged))) {
+        this.#partition.expired(plan.expired.size);
+        return plan.remaining;
+      }
     }
     if (candidates.length === 1) {
       if (attempt < ATTEMPTS_MAX) return await this.settle(candidates, options, attempt + 1);
@@ -62,7 +70,7 @@ export class TombstoneWriter {
         "Cannot expire a key yet: too many records were appended meanwhile; try again";
       throw new ProglogError("RATE_LIMITED", message);
     }
-    // One renewal must not hold up the other keys again.
+    // Then one renewal or one long key holds up fewer others.
     const half = candidates.length >>> 1;
     const first = await this.settle(candidates.slice(0, half), options);
     return [...first, ...(await this.settle(candidates.slice(half), options))];
@@ -71,11 +79,11 @@ export class TombstoneWriter {
   async #plan<C extends Candidate>(
     look: LatestDeadlines,
     candidates: readonly C[],
+    verdicts: readonly Verdict[],
     { horizonUs }: Settling,
   ) {
     const { clock, hasLevel, host, topicId } = this.#partition;
-    const verdicts = await look.of(candidates);
-    const [nowUs, doubtUsOf] = [clock.wallUs(), host.doubtOf()];
+    const [nowUs, doubt] = [clock.wallUs(), host.doubtOf()];
     const cause = hasLevel(LEVELS.keyExpiry) ? CAUSE_EXPIRY : undefined;
     const [records, keys]: [RecordFields[], Uint8Array[]] = [[], []];
     const remaining: Remaining<C>[] = [];
@@ -89,7 +97,7 @@ export class TombstoneWriter {
     for (const [at, verdict] of verdicts.entries()) {
       const candidate = elementAt(candidates, at);
       if (verdict === UNDECIDED) {
-        remaining.push({ candidate, expiring: undefined, dueUs: nowUs });
+        remaining.push({ candidate, expiring: undefined });
         continue;
       }
       const timerKey = stemOf(candidate.key);
@@ -101,8 +109,7 @@ export class TombstoneWriter {
         if (isTimer) remove(timerKey, DELETED_LABEL);
         continue;
       }
-      const dueUs = deadlineUs + doubtUsOf(timeUs, (deadlineUs - timeUs) / 1_000);
-      if (dueUs <= nowUs) {
+      if (isOver(timeUs, deadlineUs, nowUs, doubt)) {
         const offset = stream?.stateOffset ?? verdict.offset;
         if (isTimer) remove(timerKey, DELETED_LABEL);
         if (expired.has(offset)) continue;
@@ -112,7 +119,10 @@ export class TombstoneWriter {
       } else if (stream && horizonUs !== undefined && deadlineUs >= horizonUs) {
         if (isTimer) records.push(timerOf(verdict));
         else renewed.push(verdict);
-      } else remaining.push({ candidate, expiring: verdict, dueUs });
+      } else {
+        const key = verdict.key.slice(0, INDEXED_KEY_BYTES_MAX);
+        remaining.push({ candidate, expiring: { ...verdict, key } });
+      }
     }
     const timers = renewed.map(timerOf);
     const exist = timers.length === 0 ? [] : await look.exist(timers.map(({ key }) => key));

@@ -55,10 +55,12 @@ export function findTtlFault(bytes: Uint8Array, start: number, end: number): str
   return key.isDeletion ? "it is a tombstone, which cannot have a ttl" : undefined;
 }
 
-/** The index of the first record whose key expires, or -1. */
-export function findExpiring({ bytes, starts, ends, count }: RecordSpans): number {
-  for (let at = 0; at < count; at += 1) if (ttlMsOf(bytes, starts[at]!, ends[at]!)) return at;
-  return -1;
+/** Counts the records whose keys expire, up to `max`. */
+export function countExpiring({ bytes, starts, ends, count }: RecordSpans, max = count): number {
+  let found = 0;
+  for (let at = 0; at < count && found < max; at += 1)
+    if (ttlMsOf(bytes, starts[at]!, ends[at]!)) found += 1;
+  return found;
 }
 
 function encodeTtl(ttlMs: number): Uint8Array {

@@ -13,7 +13,7 @@ import { TOO_MANY_DELAYED, WAITING_RECORDS_MAX } from "../delays/table.ts";
 import { hasMarkedTombstone } from "../records/erasing-mark.ts";
 import { mayHaveReservedHeaders } from "../records/record.ts";
 import { storedIdsOf } from "../records/server-headers.ts";
-import { findExpiring } from "../records/ttl.ts";
+import { countExpiring } from "../records/ttl.ts";
 import type { CommandOf } from "./commands.ts";
 import { afterRestoredTtl, restoredDeadlines } from "./deadlines.ts";
 import { restoredKeyErasure } from "./erasure-point.ts";
@@ -55,7 +55,7 @@ export function restoreBlock(
   if (data.delays.waiting.count > WAITING_RECORDS_MAX) return TOO_MANY_DELAYED;
   if (mayHaveReservedHeaders(block.bytes)) noteServerHeaders(data, block);
   if (notesDeletions(data) && hasMarkedTombstone(block)) data.deletionsEnd = endOffset;
-  if (findExpiring(block) >= 0) data.deadlines = afterRestoredTtl(endOffset);
+  if (countExpiring(block, 1) > 0) data.deadlines = afterRestoredTtl(endOffset);
   data.nextOffset = endOffset;
   if (count > 0) data.lastAppendTimeUs = elementAt(appendTimesUs, count - 1);
   const hasGap = count < endOffset - firstOffset;

@@ -6,9 +6,11 @@ import { encodeText, spansOf } from "../../../src/base/bytes.ts";
 import { LEVEL_FLOOR } from "../../../src/base/features.ts";
 import { HOUR_MS } from "../../../src/base/units.ts";
 import { SortedBuffer } from "../../../src/storage/sorted-runs/sorted-buffer.ts";
+import { KeyExpiry } from "../../../src/topics/expiry/key-expiry.ts";
 import { addDeadline, SECOND_US } from "../../../src/topics/keys/deadline-format.ts";
 import { writerOf } from "../../../src/topics/keys/key-format.ts";
 import { encodeRecords } from "../../../src/topics/records/record.ts";
+import { stateKeyOf } from "../../../src/topics/records/stream-keys.ts";
 import { needLevelOfState, refusalOfCommand } from "../../../src/topics/state/levels.ts";
 import { PartitionState } from "../../../src/topics/state/partition-state.ts";
 import { Several } from "../../support/simulated/cluster.ts";
@@ -72,6 +74,37 @@ test("a field with the number of ttl in a record of an earlier release ends no k
   await queue.restore(await queue.capture());
   await queue.clock.advance(2_000);
   assert.deepEqual(await expiredIn(machineOf(queue)), ["new"]);
+  await queue.stop();
+});
+
+test("a stream expires if a key file of 0.22.0 lists its state", async (t) => {
+  const queue = await Queue.start();
+  const { add } = SortedBuffer.prototype;
+  const asBefore: typeof add = function (this: SortedBuffer, head, bytes, start, ...rest) {
+    add.call(this, head === 10 ? 6 : head, bytes, head === 10 ? start + 5 : start, ...rest);
+  };
+  t.mock.method(SortedBuffer.prototype, "add", asBefore);
+  t.mock.method(KeyExpiry.prototype, "advance", () => undefined);
+  await queue.life.node.work.replicas.find("t").handle.indexKeys();
+  const states = [5, 20].map((ttl) => ({
+    key: stateKeyOf(encodeText(`${ttl}`)),
+    value: encodeText(JSON.stringify({ timed: true, ttl, topic: queue.topic.info.id })),
+  }));
+  await queue.topic.produce({
+    records: encodeRecords([...states, { value: new Uint8Array(40_000) }]),
+  });
+  await queue.clock.advance(2_000);
+  machineOf(queue).keys.evict();
+  await machineOf(queue).keys.idle();
+  t.mock.restoreAll();
+  await queue.restart(false);
+  const seen = [];
+  for (const ms of [3_000, 2_000, 14_000, 2_000]) {
+    await queue.clock.advance(ms);
+    seen.push((await expiredIn(machineOf(queue))).filter((key) => !key.startsWith("$")).join());
+  }
+  assert.deepEqual(seen, ["", "5", "5", "5,20"]);
+  assert((await expiredIn(machineOf(queue))).includes("$stream/$stream/timer/1"));
   await queue.stop();
 });
 

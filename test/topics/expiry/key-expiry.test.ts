@@ -135,6 +135,14 @@ test("a call expires only the keys that it touches", async (t) => {
   assert.deepEqual(await expired(), [...names("a/", 3), "b/7"]);
 });
 
+test("long keys expire, even if their tombstones exceed the limit of a record", async (t) => {
+  const { clock, handle, node, produce } = await startTopic(t);
+  await produce(...names("", 8).map((key) => timed(key.padStart(100_000), 10)));
+  await node.topics.update("t", { maxRecordBytes: 1_024 }, []);
+  await clock.advance(1_000);
+  assert.equal(handle.usage.expiredKeys, 8);
+});
+
 test("a renewal that the leader has not seen when it checks the key wins", async (t) => {
   const { clock, expired, handle, machine, node, produce } = await startTopic(t);
   await produce(timed("renewed", 10), timed("other", 10));
@@ -184,6 +192,18 @@ test("a clock that jumps ahead ends no key early, and later keys expire on time"
   assert.deepEqual(await expired(), ["after"]);
   await clock.advance(2_000);
   assert.deepEqual(await expired(), ["after", "before"]);
+});
+
+test("a key expires on time after a clock that was ahead has been corrected", async (t) => {
+  const { clock, expired, produce } = await startTopic(t);
+  await produce(timed("a", 3_000));
+  for (const hours of [24, -24]) {
+    clock.jumpWall(hours * HOUR_MS * 1_000);
+    await clock.advance(1_400);
+  }
+  assert.deepEqual(await expired(), []);
+  await clock.advance(1_000);
+  assert.deepEqual(await expired(), ["a"]);
 });
 
 test("an expiry reads neither the living keys nor superseded records, and then the partition rests", async (t) => {

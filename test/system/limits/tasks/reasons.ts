@@ -11,8 +11,8 @@ export const TASKS_WITHOUT_ROW: Readonly<Record<string, readonly string[]>> = {
   ],
   "It keeps a fixed number of samples for a limited number of topics or groups, which `cluster/status/histories` tests.":
     ["sample the load", "sample the lag of groups"],
-  "It keeps a fixed number of timers, which `streams/life-cycle` tests, and reads one record at a time.":
-    ["delete expired streams"],
+  "It checks a fixed number of keys at a time, and its timers count in the memory of the key index.":
+    ["expire keys"],
   "It reads a megabyte at a time, in turn with the other reads of backlogs, and keeps a bounded set of ranges.":
     ["skip the tombstones of queues"],
   "It reads the last record of one segment at a time, and keeps a sum for each consumer group.": [
