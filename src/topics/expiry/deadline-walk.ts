@@ -9,6 +9,7 @@ import type { RecordSpans } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { LEVELS } from "../../base/features.ts";
 import { pause } from "../../base/pause.ts";
+import { KeyRange } from "../../storage/sorted-runs/run-format.ts";
 import { SECOND_US, secondOf } from "../keys/deadline-format.ts";
 import { DeadlineSearch, type ListedDeadline } from "../keys/deadline-search.ts";
 import type { Evictable } from "../keys/memory.ts";
@@ -200,10 +201,13 @@ export class DeadlineWalk implements Evictable {
       // After an abort, the latest record is an earlier one. The walk has yet to reach it if it lives longer.
       if (offset !== candidate.offset && deadlineUs >= this.#horizonUs) continue;
       const listedUs = Math.min(candidate.listedUs, secondOf(deadlineUs));
-      const name = expiring?.key ?? nameOfListed(candidate);
+      // The keys of a page share their memory.
+      const { bytes, start, end } = candidate.key;
+      const listed = new KeyRange(bytes.slice(start, end));
+      const name = expiring?.key ?? nameOfListed(listed);
       const { deadlineUs: dueUs = listedUs, timeUs = listedUs } = expiring ?? {};
       if (timers.bytes >= memory.bufferBytesMax) this.#leave(listedUs);
-      else timers.add({ key: candidate.key, offset, listedUs, dueUs, timeUs, name });
+      else timers.add({ key: listed, offset, listedUs, dueUs, timeUs, name });
     }
     if (timers.bytes > 0) memory.used(this, timers.bytes);
     else memory.forget(this);

@@ -1,4 +1,4 @@
-import { filterHash } from "../../storage/sorted-runs/run-format.ts";
+import { filterHash, type KeyRange } from "../../storage/sorted-runs/run-format.ts";
 import type { ListedDeadline } from "../keys/deadline-search.ts";
 import { INDEXED_KEY_BYTES_MAX, stemOf } from "../keys/key-format.ts";
 import { NEVER } from "../records/deadlines.ts";
@@ -19,7 +19,7 @@ export interface Timer extends ListedDeadline {
 }
 
 /** The name for a timer whose record has not been read. */
-export function nameOfListed({ key }: ListedDeadline): Uint8Array {
+export function nameOfListed(key: KeyRange): Uint8Array {
   return nameOfStateKey(stemOf(key)) ?? stemOf(key);
 }
 

@@ -16,7 +16,7 @@ export const RECORDS = 1;
 const DEADLINES = 10;
 
 /** The listing byte and the second. */
-const HEAD_BYTES = 6;
+export const HEAD_BYTES = 6;
 
 export const SECOND_US = 1_000_000;
 const SECONDS_MAX = 2 ** 40 - 1;
@@ -73,13 +73,6 @@ export function deadlinesAt(timeUs: number, isPrefix: boolean): KeyRange {
 
 export function secondOfListed({ bytes, start }: KeyRange): number {
   return readSecondUs(bytes, start);
-}
-
-/** The key under which the records of this entry's key are listed, in new memory. */
-export function recordsOfListed({ bytes, start, end }: KeyRange): Uint8Array {
-  const range = bytes.slice(start + HEAD_BYTES - 1, end);
-  range[0] = RECORDS;
-  return range;
 }
 
 interface WrittenRange {

@@ -1,16 +1,19 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import { KeyRange } from "../../storage/sorted-runs/run-format.ts";
 import { type Last, Selection, type SortedKeys } from "../../storage/sorted-runs/selection.ts";
 import { NEVER } from "../records/deadlines.ts";
 import {
   ALL_DEADLINES,
   deadlinesAt,
-  recordsOfListed,
+  HEAD_BYTES,
+  RECORDS,
   SECOND_US,
   secondOf,
   secondOfListed,
 } from "./deadline-format.ts";
 import { KeyBuffer } from "./key-buffer.ts";
-import { OLD_STREAM_TIMERS, recordsOfOldTimer } from "./key-format.ts";
+import { OLD_STREAM_TIMERS } from "./key-format.ts";
 import type { KeyIndex } from "./key-index.ts";
 import type { Part } from "./key-search.ts";
 
@@ -82,16 +85,14 @@ export class DeadlineSearch {
     let [emptyFromUs, nextUs] = [fromUs, NEVER];
     const isValid = await this.#index.use(part, true, async (keys) => {
       if (fromUs === 0)
-        await this.#list(keys, OLD_STREAM_TIMERS, query, (lasts) =>
-          visit(listedOf(lasts, recordsOfOldTimer, 0)),
-        );
+        await this.#list(keys, OLD_STREAM_TIMERS, query, (lasts) => visit(listedOf(lasts, 1, 0)));
       for (;;) {
         const [next] = await keys.keysAfter(ALL_DEADLINES, deadlinesAt(emptyFromUs, false), 1);
         const listedUs = next === undefined ? NEVER : secondOfListed(next);
         nextUs = listedUs;
         if (listedUs >= untilUs) return;
         await this.#list(keys, deadlinesAt(listedUs, true), query, (lasts) =>
-          visit(listedOf(lasts, recordsOfListed, listedUs)),
+          visit(listedOf(lasts, HEAD_BYTES, listedUs)),
         );
         emptyFromUs = listedUs + SECOND_US;
       }
@@ -112,14 +113,14 @@ export class DeadlineSearch {
   }
 }
 
-function listedOf(
-  lasts: readonly Last[],
-  recordsOf: (listed: KeyRange) => Uint8Array,
-  listedUs: number,
-): ListedDeadline[] {
-  return lasts.map(({ key, value }) => ({
-    key: new KeyRange(recordsOf(key)),
-    offset: value,
-    listedUs,
-  }));
+/** Hot. The keys share one new buffer. @param headBytes the bytes of an entry that precede its key */
+function listedOf(lasts: readonly Last[], headBytes: number, listedUs: number): ListedDeadline[] {
+  const all = new Uint8Array(lasts.reduce((sum, { key }) => sum + key.end - key.start, 0));
+  let to = 0;
+  return lasts.map(({ key: { bytes, start, end }, value: offset }) => {
+    const first = to;
+    for (let from = start + headBytes - 1; from < end; from += 1, to += 1) all[to] = bytes[from]!;
+    all[first] = RECORDS;
+    return { key: new KeyRange(all, false, first, to), offset, listedUs };
+  });
 }

@@ -148,11 +148,6 @@ export function addRecord(
 
 export const OLD_STREAM_TIMERS = rangeOf(STREAM_TIMERS, EMPTY_BYTES, true);
 
-/** As `recordsOfListed`, for an entry of {@link OLD_STREAM_TIMERS}. */
-export function recordsOfOldTimer({ bytes, start, end }: KeyRange): Uint8Array {
-  return rangeOf(RECORDS, bytes.subarray(start + 1, end)).bytes;
-}
-
 export function recordsOfKey(key: Uint8Array): KeyRange {
   return rangeOf(RECORDS, shortened(key));
 }

@@ -13,6 +13,7 @@ import { clientsOf, startApi, text } from "../../support/in-process/api.ts";
 import { makeRandom } from "../../support/prng.ts";
 import { appendOpen } from "../../support/simulated/held-transactions.ts";
 import { textOf } from "../../support/simulated/node.ts";
+import { withTime } from "../delays/jobs.ts";
 import { startTopic, storedIn, timed } from "./expiring-topic.ts";
 
 async function startWithApi(...options: Parameters<typeof startTopic>) {
@@ -137,9 +138,9 @@ test("a call expires only the keys that it touches", async (t) => {
 
 test("long keys expire, even if their tombstones exceed the limit of a record", async (t) => {
   const { clock, handle, node, produce } = await startTopic(t);
-  await produce(...names("", 8).map((key) => timed(key.padStart(100_000), 10)));
-  await node.topics.update("t", { maxRecordBytes: 1_024 }, []);
-  await clock.advance(1_000);
+  await withTime(clock, produce(...names("", 8).map((key) => timed(key.padStart(100_000), 5_000))));
+  await withTime(clock, node.topics.update("t", { maxRecordBytes: 1_024 }, []));
+  await clock.advance(10_000);
   assert.equal(handle.usage.expiredKeys, 8);
 });
 
