@@ -76,6 +76,11 @@ interface PurgeParts {
   readonly stopping: AbortSignal;
 }
 
+const HURRY_PAUSE_MS = 20;
+
+/** The partitions of one call share a purge, if they rewrite their files within this time. */
+const GATHERING_MS_MAX = 2_000;
+
 export class JournalPurge {
   /** The number of finished purges. */
   count = 0;
@@ -84,6 +89,9 @@ export class JournalPurge {
   readonly #purged = new WeakMap<LocalReplica, Purged>();
   /** The replicas for which a caller waits, with its `WantedErasure.index`. */
   readonly #hurried = new Map<LocalReplica, number>();
+  #hurriedMs = Number.NEGATIVE_INFINITY;
+  /** Since when a purge has waited for other replicas to rewrite their files. */
+  #gatheringMs: number | undefined;
   readonly #schedule: PurgeSchedule;
   /** That of the last finished purge. */
   #removalCount = 0;
@@ -125,6 +133,10 @@ export class JournalPurge {
     const lacksTrimmed = replica.machine.trimmedEraser.request(index);
     if (isPurged && isRewritten && lacksTrimmed && !this.#hasRemoved(replica, index)) return true;
     this.#hurried.set(replica, Math.max(index, this.#hurried.get(replica) ?? 0));
+    // Each of these tasks visits all replicas, and many callers ask at once. They all ask again.
+    const nowMs = this.#context.clock.monotonicMs();
+    if (nowMs - this.#hurriedMs < HURRY_PAUSE_MS) return false;
+    this.#hurriedMs = nowMs;
     this.#parts.hurry();
     return false;
   }
@@ -190,7 +202,7 @@ export class JournalPurge {
   async #beginReplacing(pending: readonly LocalReplica[]): Promise<Purge | undefined> {
     const { isRemovalDue } = this.#schedule;
     const due = new Set(pending.filter((replica) => this.isDue(replica)));
-    if (due.size === 0 && !isRemovalDue) return undefined;
+    if ((due.size === 0 && !isRemovalDue) || this.#isGathering()) return undefined;
     await this.#requireSpace();
     const purge = this.#newPurge();
     const drop = ({ checkpointer }: LocalReplica, index: number) =>
@@ -203,6 +215,15 @@ export class JournalPurge {
     if (!(await this.#context.journal.retireFiles()))
       throw postponed("its unused files could not be deleted");
     return purge;
+  }
+
+  #isGathering(): boolean {
+    const nowMs = this.#context.clock.monotonicMs();
+    const sinceMs = this.#gatheringMs ?? nowMs;
+    const isRewriting = [...this.#hurried.keys()].some(({ machine }) => machine.keyEraser.isDue);
+    const isGathering = isRewriting && nowMs - sinceMs < GATHERING_MS_MAX;
+    this.#gatheringMs = isGathering ? sinceMs : undefined;
+    return isGathering;
   }
 
   #newPurge(): Purge {
