@@ -231,7 +231,7 @@ export interface CompactedPartition {
   /** Below this offset each key has one record at most there, also after a power cut. */
   readonly cleanOffset: number;
   /** Below this one it has no aborted record, also after a power cut. */
-  readonly erasedEnd: number;
+  readonly abortedErasedEnd: number;
   /** See `JournalPurge.erasedOffsetOf`. */
   readonly keysErasedOffset: number;
 }

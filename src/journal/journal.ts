@@ -273,7 +273,7 @@ export class Journal {
     const { retiredThrough } = this.#files;
     await this.#writeBeyond(retiredThrough);
     await this.copyForward(replicaIds, retiredThrough);
-    if (this.#writer.hasMarks) await this.#synced({});
+    if (this.#writer.hasTombstones) await this.#synced({});
     return await this.#orFail(this.#files.deleteRetired());
   }
 
@@ -406,7 +406,7 @@ export class Journal {
 
   /** Writes the marks of {@link setCheckpoint} now, and waits until the files without needed entries are freed. */
   async freeFiles(): Promise<void> {
-    if (this.#writer.hasMarks) await this.#synced({});
+    if (this.#writer.hasTombstones) await this.#synced({});
     this.#files.lookAhead();
     await this.#files.settled();
   }

@@ -140,7 +140,7 @@ export class JournalWriter {
     this.#start();
   }
 
-  get hasMarks(): boolean {
+  get hasTombstones(): boolean {
     return this.#marks.size > 0;
   }
 

@@ -204,7 +204,7 @@ export const FIND_OFFSET = operation(
         status.nextOffset < logEndOffset &&
         topic.outcomes.mayHaveCommitted(status.nextOffset, logEndOffset),
       topicId: topic.info.id,
-      cleanOffset: topic.marks.cleanOffset,
+      cleanOffset: topic.tombstoneBounds.cleanOffset,
     };
   },
 );

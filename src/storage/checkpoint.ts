@@ -48,8 +48,8 @@ export type Checkpoint = Decoded<typeof HEAD> & {
 
 const COMPACTED: Codec<CompactedExtent> = struct({
   cleanOffset: INTEGER,
-  marksBefore: INTEGER,
-  markCount: INTEGER,
+  removedTombstonesEnd: INTEGER,
+  tombstoneCount: INTEGER,
   removedRecords: INTEGER,
   freedBytes: INTEGER,
 });
@@ -310,7 +310,7 @@ function partsOf(checkpoint: Checkpoint): Uint8Array[] {
   }
   // If a log was copied in part, only its generations are known.
   if (version >= VERSION_COMPACTED) COMPACTED.write(writer, compacted ?? NOT_COMPACTED);
-  if (version >= VERSION_ERASED) writer.varint(compacted?.erasureId ?? NO_ERASURE);
+  if (version >= VERSION_ERASED) writer.varint(compacted?.orphanErasureId ?? NO_ERASURE);
   const keysErasedOffset = compacted?.keysErasedOffset;
   if (version >= VERSION_OVERWRITTEN) FLAG.write(writer, keysErasedOffset !== undefined);
   if (keysErasedOffset !== undefined) writer.varint(keysErasedOffset);
@@ -330,7 +330,7 @@ function versionOf({ compacted, segments }: LogExtent): number {
   if (compacted?.tombstonesMark !== undefined) return VERSION_OVERWRITTEN;
   if (compacted?.keysErasedOffset !== undefined) return VERSION_KEYS_ERASED;
   if (segments.some(({ batches }) => batches !== undefined)) return VERSION_BATCHES;
-  if (compacted?.erasureId !== undefined) return VERSION_ERASED;
+  if (compacted?.orphanErasureId !== undefined) return VERSION_ERASED;
   const isCompacted = compacted !== undefined || segments.some(({ generation }) => generation);
   return isCompacted ? VERSION_COMPACTED : VERSION;
 }
@@ -374,14 +374,14 @@ function decodeFields(reader: ByteReader, version: number): Checkpoint {
     });
   }
   const progress = isCompacted && COMPACTED.read(reader);
-  const erasureId = version >= VERSION_ERASED ? reader.varint() : NO_ERASURE;
+  const orphanErasureId = version >= VERSION_ERASED ? reader.varint() : NO_ERASURE;
   const hasErasedKeys =
     version >= VERSION_OVERWRITTEN ? FLAG.read(reader) : version >= VERSION_KEYS_ERASED;
   const keysErasedOffset = hasErasedKeys ? reader.varint() : undefined;
   const tombstonesMark = version >= VERSION_OVERWRITTEN ? reader.varint() : 0;
   const compacted = progress && {
     ...progress,
-    ...(erasureId !== NO_ERASURE && { erasureId }),
+    ...(orphanErasureId !== NO_ERASURE && { orphanErasureId }),
     ...(keysErasedOffset !== undefined && { keysErasedOffset }),
     ...(tombstonesMark > 0 && { tombstonesMark }),
   };

@@ -97,14 +97,14 @@ export interface LogExtent {
 export interface CompactedExtent {
   /** Below this offset each key has one record at most. */
   readonly cleanOffset: number;
-  /** Below this one there are no deletion marks. */
-  readonly marksBefore: number;
-  /** Deletion marks that are left below `cleanOffset`. */
-  readonly markCount: number;
+  /** Below this one there are no tombstones. */
+  readonly removedTombstonesEnd: number;
+  /** Tombstones that are left below `cleanOffset`. */
+  readonly tombstoneCount: number;
   readonly removedRecords: number;
   readonly freedBytes: number;
   /** The last erasure of copies of delayed records that was carried out; absent: none. */
-  readonly erasureId?: number;
+  readonly orphanErasureId?: number;
   /** The files lack what the tombstones below this offset erase. It is 0 after a repair, and absent before the first erasure. */
   readonly keysErasedOffset?: number;
   /** The files lack the tombstones of the `RemovalStep` with this mark. It is absent before the first one, and after a repair. */
@@ -113,8 +113,8 @@ export interface CompactedExtent {
 
 export const NOT_COMPACTED: CompactedExtent = {
   cleanOffset: 0,
-  marksBefore: 0,
-  markCount: 0,
+  removedTombstonesEnd: 0,
+  tombstoneCount: 0,
   removedRecords: 0,
   freedBytes: 0,
 };

@@ -551,9 +551,9 @@ export class Log {
     this.repairedFrom = Math.min(this.repairedFrom, offset);
     const { compacted } = this;
     if (compacted === undefined || compacted.cleanOffset <= offset) return;
-    const marksBefore = Math.min(compacted.marksBefore, offset);
-    const { erasureId: _, ...rest } = compacted;
-    this.compacted = { ...rest, cleanOffset: offset, marksBefore };
+    const removedTombstonesEnd = Math.min(compacted.removedTombstonesEnd, offset);
+    const { orphanErasureId: _, ...rest } = compacted;
+    this.compacted = { ...rest, cleanOffset: offset, removedTombstonesEnd };
   }
 
   /** Segments whose files only the checkpoint before the next one needs. */

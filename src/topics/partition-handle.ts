@@ -18,7 +18,7 @@ import { RECORD_BYTES_MAX } from "../storage/scan.ts";
 import type { BatchFrames } from "../storage/sparse-reader.ts";
 import { NO_BATCH_FRAMES } from "../storage/sparse-reader.ts";
 import { ArchivedKafkaBatches, confirmRetry } from "./backup/restored-retries.ts";
-import type { CompactionProgress, DeletionMarks } from "./cleanup/progress.ts";
+import type { CompactionProgress, TombstoneBounds } from "./cleanup/progress.ts";
 import { cannotLookBack, refusalError, refuse, topicRestoring } from "./definitions/errors.ts";
 import { idBaseOf } from "./definitions/id-base.ts";
 import { checkProducerId, isTemporaryProducerId } from "./definitions/names.ts";
@@ -286,8 +286,8 @@ export class PartitionHandle implements Partition {
     for (const tail of this.usage.tails) tail.checkTopic();
   }
 
-  get marks(): DeletionMarks {
-    return this.#replica.marks;
+  get tombstoneBounds(): TombstoneBounds {
+    return this.#replica.tombstoneBounds;
   }
 
   get compaction(): CompactionProgress | undefined {

@@ -3,7 +3,7 @@ import type { RecordSpans } from "../base/bytes.ts";
 import type { Freshness } from "../base/freshness.ts";
 import type { ArchivedBlock, CapturedPartition } from "../storage/record-block.ts";
 import type { SummedRange } from "../storage/record-checksum.ts";
-import type { CompactionProgress, DeletionMarks } from "./cleanup/progress.ts";
+import type { CompactionProgress, TombstoneBounds } from "./cleanup/progress.ts";
 import type {
   EffectiveGroupSettings,
   EffectiveSettings,
@@ -270,7 +270,7 @@ export interface TopicBackups {
    * @throws as {@link RecordSource.readRun}
    */
   read(
-    topic: Pick<Partition, "readStored" | "marks" | "compaction" | "status" | "info">,
+    topic: Pick<Partition, "readStored" | "tombstoneBounds" | "compaction" | "status" | "info">,
     firstOffset: number,
     endOffset: number,
   ): Promise<ArchivedBlock>;
@@ -384,7 +384,7 @@ export interface Partition extends PartitionView {
   readonly partition?: PartitionOfTopic | undefined;
   /** Its settings and consumer groups are being copied to new partitions, and must not change meanwhile. */
   readonly isGrowing?: boolean;
-  readonly marks: DeletionMarks;
+  readonly tombstoneBounds: TombstoneBounds;
   /** Undefined: compaction was never on. */
   readonly compaction: CompactionProgress | undefined;
   /** See `KeyErasure.endOffset`. */

@@ -20,8 +20,8 @@ let server: LocalServer;
 let log: Log;
 let unmock = () => {};
 before(async () => {
-  const marks = { cleanOffset: 1_000, marksBefore: 1_000 };
-  const mocked = mock.getter(PartitionHandle.prototype, "marks", () => marks);
+  const marks = { cleanOffset: 1_000, removedTombstonesEnd: 1_000 };
+  const mocked = mock.getter(PartitionHandle.prototype, "tombstoneBounds", () => marks);
   unmock = () => mocked.mock.restore();
   dir = makeDirectory();
   server = await LocalServer.start(join(dir, "data"), { listen: `127.0.0.1:${await freePort()}` });

@@ -71,8 +71,8 @@ test("encodeCheckpoint() and decodeCheckpoint() undo each other", () => {
   );
   const compacted = fc.record({
     cleanOffset: number,
-    marksBefore: number,
-    markCount: number,
+    removedTombstonesEnd: number,
+    tombstoneCount: number,
     removedRecords: number,
     freedBytes: number,
   });

@@ -118,7 +118,7 @@ export class FakeTopic implements Partition {
   }
 
   /** What {@link marks} says: compaction removes nothing here. */
-  marks = { cleanOffset: 0, marksBefore: 0 };
+  tombstoneBounds = { cleanOffset: 0, removedTombstonesEnd: 0 };
   compaction: CompactionProgress | undefined;
 
   readonly outcomes = new TransactionTable();

@@ -82,12 +82,15 @@ export function supersededTo(order: RecordOrder, removed: number): number {
 export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
   try {
     const decoded = PartitionState.decode(state);
-    const { compaction, delays, timeResets, restore, erasure, keyErasure } = decoded;
+    const { compaction, delays, timeResets, restore, orphanErasure, keyErasure } = decoded;
     const { restoredEndMax, lastAppendTimeUs = 0 } = decoded;
     const compactedTo = compaction.endOffset;
-    const marksBefore = Math.max(compaction.marksBefore, decoded.tombstoneRemoval.removed.mark);
+    const marksBefore = Math.max(
+      compaction.removedTombstonesEnd,
+      decoded.tombstoneRemoval.removed.mark,
+    );
     const isRestored = restore !== undefined;
-    const erased = erasure.id > 0 && { erasureId: erasure.id };
+    const erased = orphanErasure.id > 0 && { erasureId: orphanErasure.id };
     return {
       ...erased,
       ...(restore && { inherited: { gapEnd: restore.gapEnd, end: restoredEndMax } }),

@@ -319,7 +319,10 @@ export async function readBlock(
   const isRemoved = run.count === 0 && abortedCount === 0 && endOffset < before;
   const removedEnd = isRemoved ? await findRemovedEnd(topic, endOffset, before) : undefined;
   // It must also rise if a removal only adds tombstones that an earlier one has passed over.
-  const marksBefore = Math.max(topic.marks.marksBefore, topic.marks.cleanOffsetMin ?? 0);
+  const marksBefore = Math.max(
+    topic.tombstoneBounds.removedTombstonesEnd,
+    topic.tombstoneBounds.cleanOffsetMin ?? 0,
+  );
   return { block, endOffset, marksBefore, cleanOffset, abortedCount, removedEnd };
 }
 
@@ -333,11 +336,12 @@ async function findRemovedEnd(
   return run.count === 0 ? run.resumeOffset : undefined;
 }
 
-function cleanOffsetOf({ compaction, marks }: BlockSource): number {
+function cleanOffsetOf({ compaction, tombstoneBounds }: BlockSource): number {
   if (compaction === undefined) return 0;
-  const { cleanOffset, endOffset, marksBefore } = compaction;
-  // A restored topic may lack tombstones that its own compaction has not reached: then `marks` says more than it will do.
-  const hasTombstones = compaction.markCount > 0 && marksBefore < marks.marksBefore;
+  const { cleanOffset, endOffset, removedTombstonesEnd } = compaction;
+  // A restored topic may lack tombstones that its own compaction has not reached: then `tombstoneBounds` says more than it will do.
+  const hasTombstones =
+    compaction.tombstoneCount > 0 && removedTombstonesEnd < tombstoneBounds.removedTombstonesEnd;
   return cleanOffset < endOffset || hasTombstones || compaction.isErasing ? 0 : endOffset;
 }
 

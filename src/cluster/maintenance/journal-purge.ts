@@ -249,7 +249,7 @@ export class JournalPurge {
           savedKeysErasedOffset: machine.savedKeysErasedOffset,
           erasureCount: machine.erasureCount,
           coveredCount: coveredCountOf(machine.state.keyErasure, machine.savedKeysErasedOffset),
-          abortedEnd: machine.eraser.savedEnd,
+          abortedEnd: machine.abortedEraser.savedEnd,
           atMs: purge.atMs,
         };
         if (await save(replica, purged.appliedIndex)) purge.replicas.set(replica, purged);
@@ -304,7 +304,8 @@ export class JournalPurge {
     if (checkpointer.isStopped || machine.state.isRestoring) return false;
     if (this.#hasErased(replica)) return !machine.keyEraser.isDue || this.#hasRewritten(replica);
     const index = this.#hurried.get(replica);
-    if (index !== undefined && this.#hasRemoved(replica, index)) return !machine.eraser.isDue;
+    if (index !== undefined && this.#hasRemoved(replica, index))
+      return !machine.abortedEraser.isDue;
     // Retention may remove tombstones in every round, so these share a purge as others share an erasure.
     const waitedUs = (this.#context.clock.monotonicMs() - this.#lastOf(replica).atMs) * 1_000;
     return waitedUs >= erasureWaitUsOf(machine) && this.#hasTrimmed(replica);
@@ -327,7 +328,7 @@ export class JournalPurge {
   #hasRemoved(replica: LocalReplica, index: number): boolean {
     const { appliedIndex, abortedEnd } = this.#lastOf(replica);
     const { state } = replica.machine;
-    if (abortedEnd < state.transactions.erasedEnd) return true;
+    if (abortedEnd < state.transactions.abortedErasedEnd) return true;
     return appliedIndex < index && hasRemovedRecords(state);
   }
 

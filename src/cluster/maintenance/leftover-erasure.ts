@@ -28,7 +28,7 @@ export async function planLeftovers(replica: LocalReplica, nowUs: number): Promi
 export async function eraseAborted(replica: LocalReplica, caller?: Abortable): Promise<number> {
   const { state } = replica.machine;
   const endOffset = erasableEndOf(state);
-  if (state.transactions.aborted.nextFrom(state.transactions.erasedEnd) < endOffset)
+  if (state.transactions.aborted.nextFrom(state.transactions.abortedErasedEnd) < endOffset)
     await propose(replica, { kind: "erase-aborted", endOffset }, "done", caller);
   return endOffset;
 }

@@ -19,8 +19,8 @@
  */
 
 import { nextEnd } from "../../topics/cleanup/compaction-plan.ts";
-import { nextErasure } from "../../topics/delays/erasure.ts";
-import { nextErasedEnd } from "../../topics/erasure/aborted-eraser.ts";
+import { nextOrphanErasure } from "../../topics/delays/erasure.ts";
+import { nextAbortedErasedEnd } from "../../topics/erasure/aborted-eraser.ts";
 import { firstUnfinishedFrom } from "../../topics/groups/dead-letters/retention.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import type { LocalNode } from "../local-node.ts";
@@ -100,20 +100,20 @@ export class RemovalPlanner {
       wanted > point.endOffset &&
       (isOutOfSpace || (await archived.confirm(topic, replica.state.startOffset, wanted)));
     const endOffset = mayAdvance ? wanted : point.endOffset;
-    const marks = await this.#nextMarks(topic, reports, nowUs);
+    const tombstoneBounds = await this.#nextTombstoneBounds(topic, reports, nowUs);
     const isRaised =
       endOffset > point.endOffset ||
-      marks.cleanOffset > point.cleanOffset ||
-      marks.marksBefore > point.marksBefore;
+      tombstoneBounds.cleanOffset > point.cleanOffset ||
+      tombstoneBounds.removedTombstonesEnd > point.removedTombstonesEnd;
     if (isRaised) {
       // Records do not count while their compaction is pending, so retention must get a turn between two compactions.
       await this.#parts.trim(topic, reports);
       const isHeld = mayAdvance && this.#unfinishedFrom(topic) < endOffset;
       if (replica.copies.holdsPlans || isHeld) return;
-      await topic.handle.compact({ endOffset, ...marks });
+      await topic.handle.compact({ endOffset, ...tombstoneBounds });
     }
     const { compactionMaxLagMs } = replica.effectiveSettings;
-    const erasure = nextErasure(replica.state, nowUs, compactionMaxLagMs);
+    const erasure = nextOrphanErasure(replica.state, nowUs, compactionMaxLagMs);
     if (erasure !== undefined && !replica.copies.holdsPlans)
       await topic.handle.eraseCopies(erasure);
     if (mayAdvance || Math.min(dueOffset, waitingFrom) <= point.endOffset)
@@ -134,11 +134,11 @@ export class RemovalPlanner {
    * groups have finished it, because their members get no error for a missed tombstone. The erasure of its key needs it too,
    * to find the copies of delayed records.
    */
-  async #nextMarks(topic: LocalReplica, reports: ReplicaReports, nowUs: number) {
+  async #nextTombstoneBounds(topic: LocalReplica, reports: ReplicaReports, nowUs: number) {
     const { machine: replica } = topic;
-    const { endOffset, cleanOffset, cleanTimeUs, marksBefore } = replica.state.compaction;
+    const { endOffset, cleanOffset, cleanTimeUs, removedTombstonesEnd } = replica.state.compaction;
     const { compactor, effectiveSettings } = replica;
-    if (marksBefore < cleanOffset) {
+    if (removedTombstonesEnd < cleanOffset) {
       const isSeen = nowUs - cleanTimeUs >= effectiveSettings.deletionRetentionMs * 1_000;
       const { finishedTo = cleanOffset } = replica.state.groups;
       const mayGo = isSeen && finishedTo >= cleanOffset && this.#node.clockWatch.isTrusted;
@@ -146,11 +146,11 @@ export class RemovalPlanner {
         mayGo &&
         (await this.#parts.keyErasure.isFinishedBelow(topic, cleanOffset)) &&
         (await reports.haveReached(topic, "cleanOffset", cleanOffset));
-      return { cleanOffset, marksBefore: isClean ? cleanOffset : marksBefore };
+      return { cleanOffset, removedTombstonesEnd: isClean ? cleanOffset : removedTombstonesEnd };
     }
-    const hasMarks = compactor.done.markCount > 0 && endOffset > cleanOffset;
-    const isClean = hasMarks && (await reports.haveReached(topic, "cleanOffset", endOffset));
-    return { cleanOffset: isClean ? endOffset : cleanOffset, marksBefore };
+    const hasTombstones = compactor.done.tombstoneCount > 0 && endOffset > cleanOffset;
+    const isClean = hasTombstones && (await reports.haveReached(topic, "cleanOffset", endOffset));
+    return { cleanOffset: isClean ? endOffset : cleanOffset, removedTombstonesEnd };
   }
 
   /** See `topics/erasure/aborted-eraser.ts`. */
@@ -160,13 +160,13 @@ export class RemovalPlanner {
     rangesMax: number,
   ): Promise<void> {
     const { state } = replica.machine;
-    const { erasedEnd, forgottenEnd } = state.transactions;
-    if (forgottenEnd === erasedEnd) {
-      const endOffset = nextErasedEnd(state, rangesMax);
+    const { abortedErasedEnd, forgottenEnd } = state.transactions;
+    if (forgottenEnd === abortedErasedEnd) {
+      const endOffset = nextAbortedErasedEnd(state, rangesMax);
       if (endOffset !== undefined)
         await propose(replica, { kind: "erase-aborted", endOffset }, "done");
-    } else if (await reports.haveReached(replica, "erasedEnd", erasedEnd)) {
-      await propose(replica, { kind: "forget-aborted", endOffset: erasedEnd }, "done");
+    } else if (await reports.haveReached(replica, "abortedErasedEnd", abortedErasedEnd)) {
+      await propose(replica, { kind: "forget-aborted", endOffset: abortedErasedEnd }, "done");
     }
   }
 }

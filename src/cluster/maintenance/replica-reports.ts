@@ -28,10 +28,13 @@ export class ReplicaReports {
   /** Whether all voters and learners of a topic that this node leads have reached `offset`. */
   async haveReached(
     { entry, machine, raft, checkpointer }: LocalReplica,
-    progress: "cleanOffset" | "erasedEnd",
+    progress: "cleanOffset" | "abortedErasedEnd",
     offset: number,
   ): Promise<boolean> {
-    const own = { cleanOffset: machine.savedCleanOffset, erasedEnd: machine.eraser.savedEnd };
+    const own = {
+      cleanOffset: machine.savedCleanOffset,
+      abortedErasedEnd: machine.abortedEraser.savedEnd,
+    };
     if (own[progress] < offset) return false;
     const { conf, term } = raft;
     for (const replicaId of membersOf(conf)) {

@@ -80,12 +80,12 @@ export class Retention {
         return isServed || machine.isCompacting ? undefined : cleaner.nextToShrink(0)?.base;
       case "forget": {
         // A running replica may take hours to erase, and reports itself if it makes no progress.
-        const { erasedEnd, forgottenEnd } = state.transactions;
+        const { abortedErasedEnd, forgottenEnd } = state.transactions;
         const isDown = (replicaId: number) => {
           const nodeId = this.#node.raft.nodeOf(entry.id, replicaId);
           return nodeId !== undefined && this.#node.directory.isUp(nodeId) === false;
         };
-        const isWaiting = raft.isLeaderReady && forgottenEnd < erasedEnd;
+        const isWaiting = raft.isLeaderReady && forgottenEnd < abortedErasedEnd;
         return dueIf(isWaiting && [...membersOf(raft.conf)].some(isDown));
       }
     }

@@ -194,7 +194,7 @@ export class ReplicaRepair implements RecordRepair {
       // Frames below this offset may be shorter in one of the two replicas.
       const { gapEnd, keyErasure, transactions } = this.#partitionOf().machine.state;
       // The peer's frames could also take the place of records that were overwritten here.
-      const erasedEnd = Math.max(transactions.erasedEnd, keyErasure.recordsEnd);
+      const erasedEnd = Math.max(transactions.abortedErasedEnd, keyErasure.recordsEnd);
       if (wide.firstOffset < erasedEnd) return await this.#rewrite(range.firstOffset);
       const mayRewrite = gapEnd > 0 || !copied.frames.every(hasRecord);
       if (await isRepaired(this.#log.repair(copied), isAll && !mayRewrite)) return;
@@ -205,10 +205,10 @@ export class ReplicaRepair implements RecordRepair {
   async #rewrite(offset: number): Promise<void> {
     const { machine, raft, replicaId } = this.#partitionOf();
     const { state } = machine;
-    const { erasedEnd, forgottenEnd } = state.transactions;
+    const { abortedErasedEnd, forgottenEnd } = state.transactions;
     // The peer may still have aborted records that are erased here, so their ranges must not change meanwhile.
     const isSameErasure = () =>
-      state.transactions.erasedEnd === erasedEnd &&
+      state.transactions.abortedErasedEnd === abortedErasedEnd &&
       state.transactions.forgottenEnd === forgottenEnd;
     const [log, point] = [this.#log, state.keyErasure];
     let peersErasedOffset = point.endOffset;

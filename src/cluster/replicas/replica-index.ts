@@ -20,9 +20,9 @@ const USES = {
     erasesKeys(state) ||
     state.keyErasure.endOffset > 0 ||
     state.leftovers.notedUs !== undefined ||
-    state.transactions.erasedEnd > 0 ||
+    state.transactions.abortedErasedEnd > 0 ||
     !state.transactions.isUnused ||
-    state.erasure.id > 0,
+    state.orphanErasure.id > 0,
   keyIndex: ({ keys, idIndex }) => keys.isWanted || idIndex?.index.isWanted === true,
   deadlines: ({ state }) => mayHaveDeadlines(state),
   compression: ({ state }) => state.settings.compression === 1,

@@ -197,13 +197,13 @@ export class Survey {
       .filter(
         ({ machine: { state } }) =>
           state.compaction.endOffset > 0 ||
-          state.transactions.erasedEnd > 0 ||
+          state.transactions.abortedErasedEnd > 0 ||
           state.keyErasure.endOffset > 0,
       )
       .map((replica) => ({
         replicaId: replica.checkpointer.replicaId,
         cleanOffset: replica.machine.savedCleanOffset,
-        erasedEnd: replica.machine.eraser.savedEnd,
+        abortedErasedEnd: replica.machine.abortedEraser.savedEnd,
         keysErasedOffset: this.#node.purge.erasedOffsetOf(replica),
       }));
   }

@@ -593,10 +593,10 @@ export function fromServerReport(report: ServerReport) {
     ...(report.quarantined && { quarantined: fromTopicSet(report.quarantined) }),
     ...(load && { load: toLoadMessage(load) }),
     compacted: (report.compacted ?? []).map(
-      ({ replicaId, cleanOffset, erasedEnd, keysErasedOffset }) => ({
+      ({ replicaId, cleanOffset, abortedErasedEnd, keysErasedOffset }) => ({
         replicaId: BigInt(replicaId),
         cleanOffset: BigInt(cleanOffset),
-        erasedEnd: BigInt(erasedEnd),
+        erasedEnd: BigInt(abortedErasedEnd),
         keysErasedOffset: BigInt(keysErasedOffset),
       }),
     ),
@@ -657,7 +657,7 @@ export function toServerReport(message: wire.ReportResponse): ServerReport {
     compacted: message.compacted.map(({ replicaId, cleanOffset, erasedEnd, keysErasedOffset }) => ({
       replicaId: toSafe(replicaId),
       cleanOffset: toSafe(cleanOffset),
-      erasedEnd: toSafe(erasedEnd),
+      abortedErasedEnd: toSafe(erasedEnd),
       keysErasedOffset: toSafe(keysErasedOffset),
     })),
     stoppedGroups: message.stoppedGroups.map(({ topic, group }) => ({ topic, group })),

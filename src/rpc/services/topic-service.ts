@@ -107,7 +107,7 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
                   pendingBytes: BigInt(compaction.pendingBytes),
                   removedRecords: BigInt(compaction.removedRecords),
                   freedBytes: BigInt(compaction.freedBytes),
-                  deletionMarks: BigInt(compaction.markCount),
+                  deletionMarks: BigInt(compaction.tombstoneCount),
                 },
               }),
             },

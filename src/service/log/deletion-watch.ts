@@ -6,7 +6,7 @@ import type { RequestContext } from "../context.ts";
 import { isOfList } from "./live-list.ts";
 import { type Selection, sourceOf } from "./selection.ts";
 
-type MarkedPartition = Pick<Partition, "info" | "status" | "marks"> &
+type MarkedPartition = Pick<Partition, "info" | "status" | "tombstoneBounds"> &
   Partial<Pick<Partition, "compaction">>;
 
 /**
@@ -48,26 +48,27 @@ export class DeletionWatch {
     const known = cleanOffset > 0 ? cleanOffset : isNew ? Number.POSITIVE_INFINITY : offset;
     // Never 0 for a reader that had an offset: it would keep that one. A mark at offset 0 deletes nothing.
     const least = cleanOffset > 0 ? 1 : 0;
-    this.cleanOffset = Math.max(least, Math.min(known, topic.marks.cleanOffset));
+    this.cleanOffset = Math.max(least, Math.min(known, topic.tombstoneBounds.cleanOffset));
   }
 
   /** Call it after the records from `offset` on were read. @throws DELETIONS_MISSED, OFFSET_OUT_OF_RANGE */
   check(offset: number): void {
     if (this.#requiresUncompacted) this.#checkUncompacted(offset);
     if (!this.#mayMiss(offset)) return;
-    const { marksBefore } = this.#topic.marks;
+    const { removedTombstonesEnd } = this.#topic.tombstoneBounds;
     const { name } = this.#topic.info;
     const { firstOffset, nextOffset } = this.#topic.status();
     throw new ProglogError(
       "DELETIONS_MISSED",
-      `Cannot read topic "${name}" from offset ${offset}: tombstones below offset ${marksBefore} have been removed, so the reader may have missed deletions. A reader that continues must pass the cursor or the clean_offset of its last response`,
-      { metadata: { offset, marksBefore, firstOffset, nextOffset } },
+      `Cannot read topic "${name}" from offset ${offset}: tombstones below offset ${removedTombstonesEnd} have been removed, so the reader may have missed deletions. A reader that continues must pass the cursor or the clean_offset of its last response`,
+      { metadata: { offset, marksBefore: removedTombstonesEnd, firstOffset, nextOffset } },
     );
   }
 
   #mayMiss(offset: number): boolean {
-    const { marksBefore, cleanOffsetMin = marksBefore } = this.#topic.marks;
-    return offset < marksBefore && this.cleanOffset < cleanOffsetMin;
+    const { removedTombstonesEnd, cleanOffsetMin = removedTombstonesEnd } =
+      this.#topic.tombstoneBounds;
+    return offset < removedTombstonesEnd && this.cleanOffset < cleanOffsetMin;
   }
 
   /** `cleanOffset` cannot tell this: it rises only after a compaction has rewritten all of its segments. */
@@ -105,7 +106,7 @@ async function missesNoDeletion(
       if (run.count === 0) continue;
       const first = elementAt(run.offsets, 0);
       if (!isTombstone(run.bytes.subarray(run.starts[0], run.ends[0]))) return first <= offset;
-      return first < offset || first >= topic.marks.marksBefore;
+      return first < offset || first >= topic.tombstoneBounds.removedTombstonesEnd;
     } catch (error) {
       const isTrimmed = from < topic.status().firstOffset;
       if (!isTrimmed || !hasReason(error, "OFFSET_OUT_OF_RANGE")) throw error;

@@ -61,7 +61,7 @@ export function checkRestoredState(state: PartitionState): void {
   );
   checkRange("number of schedules", state.schedules.count, SCHEDULE_LIMITS.count);
   for (const schedule of state.schedules.all()) checkSchedule(schedule);
-  checkRange("number of kept copies", state.erasure.kept.length, KEPT_COPIES_MAX);
+  checkRange("number of kept copies", state.orphanErasure.kept.length, KEPT_COPIES_MAX);
   for (const group of state.groups.all()) checkGroup(group, lastDeliveryId);
 }
 

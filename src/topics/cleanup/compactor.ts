@@ -15,15 +15,15 @@ import type { Rule, Sweep, Visit } from "./rule.ts";
 import { SpillFile } from "./spill-file.ts";
 import { SpilledKeys } from "./spilled-keys.ts";
 
-/** What a step removes: superseded and aborted records below `end`, and tombstones below `marksEnd`. */
+/** What a step removes: superseded and aborted records below `end`, and tombstones below `tombstonesEnd`. */
 interface Step {
   readonly end: number;
-  readonly marksEnd: number;
+  readonly tombstonesEnd: number;
   /**
    * Later tombstones stay even if they are superseded. A topic that erases keys needs them to find the erased records that
    * a repair or a restore brings back.
    */
-  readonly keepsMarks: boolean;
+  readonly keepsTombstones: boolean;
 }
 
 /** A step that knows which records are superseded. */
@@ -31,7 +31,7 @@ interface Prepared extends Step {
   readonly scan: KeyScan;
   find(visit: Visit): Promise<ExactRanges>;
   /** Tombstones that are left below `end`. It is too high if others have removed some during the step. */
-  markCount(): number;
+  tombstoneCount(): number;
 }
 
 /**
@@ -65,7 +65,7 @@ export class Compactor implements Rule {
   async begin(pass: Pass): Promise<Sweep | undefined> {
     const { log } = this.#topic;
     const whole = this.#wholeStep();
-    if (whole.end <= this.done.cleanOffset && whole.marksEnd <= this.done.marksBefore)
+    if (whole.end <= this.done.cleanOffset && whole.tombstonesEnd <= this.done.removedTombstonesEnd)
       return undefined;
     // The open segment takes appends. Others can be joined.
     if ((log.segments().at(-1)?.base ?? whole.end) < whole.end) log.roll();
@@ -74,9 +74,9 @@ export class Compactor implements Rule {
       (await this.#onDisk(whole, pass)) ??
       (await this.#inMemory(whole, pass));
     if (step === undefined) return undefined;
-    const { end, marksEnd, scan } = step;
-    const isEmpty = end <= this.done.cleanOffset && this.done.markCount === 0;
-    pass.compacted = { cleanOffset: end, marksBefore: marksEnd };
+    const { end, tombstonesEnd, scan } = step;
+    const isEmpty = end <= this.done.cleanOffset && this.done.tombstoneCount === 0;
+    pass.compacted = { cleanOffset: end, removedTombstonesEnd: tombstonesEnd };
     pass.joinedEnd = isEmpty ? 0 : end;
     let removedCount = 0;
     return {
@@ -97,8 +97,8 @@ export class Compactor implements Rule {
         log.compacted = {
           ...this.done,
           cleanOffset: Math.min(end, repairedFrom),
-          marksBefore: Math.min(marksEnd, repairedFrom),
-          markCount: step.markCount(),
+          removedTombstonesEnd: Math.min(tombstonesEnd, repairedFrom),
+          tombstoneCount: step.tombstoneCount(),
           // A copy also reports the records that its sender had removed.
           removedRecords: Math.max(this.done.removedRecords, scan.goneCount + removedCount),
         };
@@ -109,16 +109,16 @@ export class Compactor implements Rule {
   #wholeStep(): Step {
     const { state } = this.#topic;
     const { compaction, keyErasure } = state;
-    const { marksBefore, keysErasedOffset = 0 } = this.done;
+    const { removedTombstonesEnd, keysErasedOffset = 0 } = this.done;
     // The erasure of keys finds its records by their tombstones, also when it repeats an interrupted pass.
     const neededFrom =
       keysErasedOffset < keyErasure.endOffset
-        ? Math.max(keysErasedOffset, marksBefore)
+        ? Math.max(keysErasedOffset, removedTombstonesEnd)
         : Number.POSITIVE_INFINITY;
     return {
       end: compaction.endOffset,
-      marksEnd: Math.min(compaction.marksBefore, compaction.endOffset, neededFrom),
-      keepsMarks: erasesKeys(state) || keyErasure.endOffset > 0,
+      tombstonesEnd: Math.min(compaction.removedTombstonesEnd, compaction.endOffset, neededFrom),
+      keepsTombstones: erasesKeys(state) || keyErasure.endOffset > 0,
     };
   }
 
@@ -140,23 +140,23 @@ export class Compactor implements Rule {
       end = piece.resumeOffset;
       break;
     }
-    const marksEnd = Math.min(whole.marksEnd, end);
+    const tombstonesEnd = Math.min(whole.tombstonesEnd, end);
     const scan = new KeyScan(this.#topic.state, pass, end);
-    let markCount = 0;
+    let tombstoneCount = 0;
     const find = async ({ segments, removed }: Visit) => {
       const offsets = new ExactRanges();
       const remove = (offset: number) => offsets.push(offset, offset + 1);
       const visit: VisitKey = (bytes, key, offset) => {
         const isGone = key.isDeletion
-          ? offset < marksEnd || (!whole.keepsMarks && latest.get(bytes, key) > offset)
+          ? offset < tombstonesEnd || (!whole.keepsTombstones && latest.get(bytes, key) > offset)
           : latest.get(bytes, key) > offset;
         if (isGone) remove(offset);
-        else if (key.isDeletion && !removed.has(offset)) markCount += 1;
+        else if (key.isDeletion && !removed.has(offset)) tombstoneCount += 1;
       };
       for (const segment of segments) await scan.read(segment, visit, remove);
       return offsets;
     };
-    return { ...whole, end, marksEnd, scan, find, markCount: () => markCount };
+    return { ...whole, end, tombstonesEnd, scan, find, tombstoneCount: () => tombstoneCount };
   }
 
   /**
@@ -182,7 +182,7 @@ export class Compactor implements Rule {
       return undefined;
     }
     const find = async ({ first, end }: Visit) => rangesOf(await keys.removedIn(first, end));
-    return { ...step, scan, find, markCount: () => keys.markCount };
+    return { ...step, scan, find, tombstoneCount: () => keys.tombstoneCount };
   }
 }
 
@@ -243,7 +243,10 @@ function visitKeys(
 
 /** Whether files that are compacted so far have records that the topic's compaction removes. */
 export function isBehind(done: Pass["compacted"], { compaction }: PartitionState): boolean {
-  return done.cleanOffset < compaction.endOffset || done.marksBefore < compaction.marksBefore;
+  return (
+    done.cleanOffset < compaction.endOffset ||
+    done.removedTombstonesEnd < compaction.removedTombstonesEnd
+  );
 }
 
 /**

@@ -57,7 +57,7 @@ export class Pass {
   /** What the earlier rules have left of the host's memory for keys. */
   keyBytesMax: number;
   /** How far the files will be compacted after this pass. */
-  compacted: Pick<CompactedExtent, "cleanOffset" | "marksBefore">;
+  compacted: Pick<CompactedExtent, "cleanOffset" | "removedTombstonesEnd">;
   /** Small closed segments that begin below this offset are joined. */
   joinedEnd = 0;
   /** The checkpoint that precedes the first change in place. */

@@ -1,12 +1,12 @@
 import type { CompactedExtent } from "../../storage/log-types.ts";
 
-/** Which deletion marks of a topic have gone. */
-export interface DeletionMarks {
-  /** No record here is deleted by a mark below this offset. */
+/** Which tombstones of a topic have gone. */
+export interface TombstoneBounds {
+  /** No record here is deleted by a tombstone below this offset. */
   readonly cleanOffset: number;
   /** Those below this one have gone, or will soon. */
-  readonly marksBefore: number;
-  /** A reader needs this `cleanOffset` to pass below `marksBefore`, which is the default. See `RemovalStep.mark`. */
+  readonly removedTombstonesEnd: number;
+  /** A reader needs this `cleanOffset` to pass below `removedTombstonesEnd`, which is the default. See `RemovalStep.mark`. */
   readonly cleanOffsetMin?: number;
 }
 

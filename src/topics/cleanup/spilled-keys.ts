@@ -21,9 +21,9 @@ interface SpillOptions {
   /** First offset of each segment, ascending. */
   readonly bases: readonly number[];
   /** Tombstones below this offset are removed. */
-  readonly marksEnd: number;
+  readonly tombstonesEnd: number;
   /** Later tombstones stay even if they are superseded. */
-  readonly keepsMarks: boolean;
+  readonly keepsTombstones: boolean;
 }
 
 /**
@@ -35,7 +35,7 @@ interface SpillOptions {
  */
 export class SpilledKeys {
   /** Tombstones that stay; known after {@link resolve}. */
-  markCount = 0;
+  tombstoneCount = 0;
   readonly #file: SpillFile;
   readonly #options: SpillOptions;
   readonly #partitionCount: number;
@@ -81,7 +81,7 @@ export class SpilledKeys {
 
   /** Ends whatever the hashes are, because each level resolves at least one key of each partition. */
   async #resolve(keys: Partitions, level: number, latest: LatestOffsets): Promise<void> {
-    const { keepsMarks, marksEnd } = this.#options;
+    const { keepsTombstones, tombstonesEnd } = this.#options;
     await keys.finish();
     for (let partition = 0; partition < this.#partitionCount; partition += 1) {
       const overflow = this.#newPartitions(this.#partitionCount);
@@ -95,9 +95,9 @@ export class SpilledKeys {
       await keys.read(partition, (bytes, key, offset) => {
         hasCopies ||= offset < 0;
         if (offset < 0 || overflows(bytes, key, offset)) return;
-        const isAfterMark = keepsMarks && latest.isDeleted(bytes, key);
+        const isAfterTombstone = keepsTombstones && latest.isDeleted(bytes, key);
         const previous = latest.set(bytes, key, offset);
-        if (isAfterMark && previous >= marksEnd) this.markCount += 1;
+        if (isAfterTombstone && previous >= tombstonesEnd) this.tombstoneCount += 1;
         else if (previous !== ABSENT) this.remove(previous);
       });
       if (hasCopies) {
@@ -108,8 +108,8 @@ export class SpilledKeys {
       }
       latest.forEach((_bytes, { isDeletion }, offset) => {
         if (!isDeletion) return;
-        if (offset < marksEnd) this.remove(offset);
-        else this.markCount += 1;
+        if (offset < tombstonesEnd) this.remove(offset);
+        else this.tombstoneCount += 1;
       });
       latest.clear();
       if (!overflow.isEmpty) await this.#resolve(overflow, level + 1, latest);

@@ -26,75 +26,76 @@ export const ERASURE_RANGE = struct(RANGE_FIELDS);
 export type ErasureRange = Decoded<typeof ERASURE_RANGE>;
 
 /** The last erasure of a topic: a part of its state. Each replica carries it out in its own files. */
-export const ERASURE = struct({
+export const ORPHAN_ERASURE = struct({
   /** The Raft index of its command, or 1 after a restore. */
   id: INTEGER,
   ...RANGE_FIELDS,
-  /** The leader's clock, the topic's first offset and `CompactionPoint.marksBefore` at that command. */
+  /** The leader's clock, the topic's first offset and `CompactionPoint.removedTombstonesEnd` at that command. */
   timeUs: INTEGER,
   startOffset: INTEGER,
-  marksBefore: INTEGER,
+  removedTombstonesEnd: INTEGER,
 });
-export type Erasure = Decoded<typeof ERASURE>;
+export type OrphanErasure = Decoded<typeof ORPHAN_ERASURE>;
 
-export const NO_ERASURE: Erasure = {
+export const NO_ORPHAN_ERASURE: OrphanErasure = {
   id: 0,
   endOffset: 0,
   kept: [],
   timeUs: 0,
   startOffset: 0,
-  marksBefore: 0,
+  removedTombstonesEnd: 0,
 };
 
 /** The parts of a topic's state that decide an erasure. */
 interface ErasedPartition {
-  readonly erasure: Erasure;
-  readonly compaction: { readonly endOffset: number; readonly marksBefore: number };
+  readonly orphanErasure: OrphanErasure;
+  readonly compaction: { readonly endOffset: number; readonly removedTombstonesEnd: number };
   readonly startOffset: number;
   readonly delays: DelayTable;
   readonly groups: GroupTable;
 }
 
 /** Applies the command `erase-copies`. */
-export function erasureAfter(
-  { erasure: last, compaction, startOffset }: ErasedPartition,
+export function orphanErasureAfter(
+  { orphanErasure: last, compaction, startOffset }: ErasedPartition,
   range: ErasureRange & { readonly clockUs: number },
   raftIndex: number,
-): Erasure {
+): OrphanErasure {
   if (range.endOffset < last.endOffset || range.endOffset > compaction.endOffset) return last;
-  const { marksBefore } = compaction;
+  const { removedTombstonesEnd } = compaction;
   const { endOffset, kept, clockUs: timeUs } = range;
-  return { id: raftIndex, endOffset, kept, timeUs, startOffset, marksBefore };
+  return { id: raftIndex, endOffset, kept, timeUs, startOffset, removedTombstonesEnd };
 }
 
 /** The erasure of a topic that was restored from `archived`, begins at `firstOffset`, and is compacted up to `compactedTo`. */
-export function restoredErasure(
-  archived: Erasure,
+export function restoredOrphanErasure(
+  archived: OrphanErasure,
   firstOffset: number,
   compactedTo: number,
-): Erasure {
-  if (archived.id === 0 || compactedTo === 0) return NO_ERASURE;
+): OrphanErasure {
+  if (archived.id === 0 || compactedTo === 0) return NO_ORPHAN_ERASURE;
   const endOffset = Math.min(archived.endOffset, compactedTo);
   const startOffset = Math.min(archived.startOffset, firstOffset);
-  return { ...NO_ERASURE, id: 1, endOffset, kept: archived.kept, startOffset };
+  return { ...NO_ORPHAN_ERASURE, id: 1, endOffset, kept: archived.kept, startOffset };
 }
 
 /**
  * What the leader proposes to erase next; undefined if nothing is due.
  * @param maxLagMs the topic's `compactionMaxLagMs`
  */
-export function nextErasure(
+export function nextOrphanErasure(
   state: ErasedPartition,
   nowUs: number,
   maxLagMs: number,
 ): ErasureRange | undefined {
-  const { erasure: last, compaction, delays, startOffset } = state;
+  const { orphanErasure: last, compaction, delays, startOffset } = state;
   const hasCopies = (from: number, end: number) =>
     Math.max(from, startOffset) < end &&
     delays.copies.mayHaveBetween(Math.max(from, startOffset), end);
   // A trim, or the removal of a delayed tombstone, makes orphans of copies that were judged before.
   const hasLostOriginals =
-    (startOffset > last.startOffset || compaction.marksBefore > last.marksBefore) &&
+    (startOffset > last.startOffset ||
+      compaction.removedTombstonesEnd > last.removedTombstonesEnd) &&
     hasCopies(0, last.endOffset);
   const isWaiting = last.kept.length > 0 || hasCopies(last.endOffset, compaction.endOffset);
   if (!isWaiting && !hasLostOriginals) return undefined;

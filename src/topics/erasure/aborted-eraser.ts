@@ -3,7 +3,7 @@
  *
  * | step | file | what happens |
  * | --- | --- | --- |
- * | 1 | `cluster/maintenance/removal-planner.ts` | The leader finds too many ranges, and proposes `erase-aborted` with the offset that `nextErasedEnd` selects. `EraseDeletedKeys` proposes it for all ranges. |
+ * | 1 | `cluster/maintenance/removal-planner.ts` | The leader finds too many ranges, and proposes `erase-aborted` with the offset that `nextAbortedErasedEnd` selects. `EraseDeletedKeys` proposes it for all ranges. |
  * | 2 | this file | Every replica removes the aborted records below that offset from its segments, and writes a checkpoint. |
  * | 3 | `cluster/maintenance/removal-planner.ts` | When all replicas, including learners, have reported that, the leader proposes `forget-aborted`. |
  *
@@ -20,13 +20,13 @@ export const ABORTED_RANGES_KEPT = 65_536;
  * The end of the next erasure; undefined if none is due. It shortens the conflict window only as far as is necessary to
  * drop half of the ranges.
  */
-export function nextErasedEnd(state: PartitionState, rangesMax: number): number | undefined {
-  const { aborted, erasedEnd } = state.transactions;
+export function nextAbortedErasedEnd(state: PartitionState, rangesMax: number): number | undefined {
+  const { aborted, abortedErasedEnd } = state.transactions;
   if (aborted.rangeCount <= rangesMax) return undefined;
   const wanted = Math.max(state.conflictWindowStart, aborted.endOf(aborted.rangeCount >> 1));
   // Replicas compare their histories by the last record that both have, so the last one stays unless a caller asks.
   const end = Math.min(wanted, erasableEndOf(state), state.nextOffset - 1);
-  return end > erasedEnd && end >= aborted.endOf(0) ? end : undefined;
+  return end > abortedErasedEnd && end >= aborted.endOf(0) ? end : undefined;
 }
 
 /** The highest end of an erasure. */
@@ -50,12 +50,12 @@ export class AbortedEraser implements Rule {
   }
 
   get isDue(): boolean {
-    return this.savedEnd < this.#state.transactions.erasedEnd;
+    return this.savedEnd < this.#state.transactions.abortedErasedEnd;
   }
 
   async begin(pass: Pass): Promise<Sweep | undefined> {
     const state = this.#state;
-    const [from, end] = [this.savedEnd, state.transactions.erasedEnd];
+    const [from, end] = [this.savedEnd, state.transactions.abortedErasedEnd];
     const count = state.transactions.aborted.countBetween(from, end);
     if (pass.isQuick && count > QUICK_RECORDS_MAX) return undefined;
     return {

@@ -41,7 +41,7 @@ interface Sources {
   readonly tombstones: Tombstones;
   readonly superseded: SupersededRecords;
   /** The files have no aborted record, or no trimmed one, below these offsets. */
-  readonly eraser: { readonly savedEnd: number };
+  readonly abortedEraser: { readonly savedEnd: number };
   readonly trimmedEraser: { readonly savedEnd: number };
 }
 
@@ -173,7 +173,7 @@ export class KeyEraser implements Rule {
   /** @returns undefined if a scan costs less, or the key index cannot find all records */
   async #candidatesOf(deleted: LatestOffsets, pass: Pass): Promise<ExactRanges | undefined> {
     const { log, state } = this.#topic;
-    const { keys, eraser, trimmedEraser } = this.#sources;
+    const { keys, abortedEraser, trimmedEraser } = this.#sources;
     if (deleted.count === 0) return new ExactRanges();
     const countMax = Math.min(
       log.decodedBytes / SEARCH_BYTES - deleted.count,
@@ -185,7 +185,7 @@ export class KeyEraser implements Rule {
     const unlisted = new ExactRanges();
     const { startOffset, transactions } = state;
     if (trimmedEraser.savedEnd < startOffset) unlisted.push(trimmedEraser.savedEnd, startOffset);
-    for (const range of transactions.aborted.between(Math.max(startOffset, eraser.savedEnd)))
+    for (const range of transactions.aborted.between(Math.max(startOffset, abortedEraser.savedEnd)))
       unlisted.push(...range);
     const all = unionOf(listed, unlisted);
     return all.rangeCount <= countMax ? all : undefined;

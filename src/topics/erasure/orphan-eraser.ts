@@ -19,15 +19,15 @@ export class OrphanEraser implements Rule {
 
   get isDue(): boolean {
     const { log, state } = this.#topic;
-    const { id } = state.erasure;
-    return id > 0 && id !== log.compacted?.erasureId && wantsCompaction(state);
+    const { id } = state.orphanErasure;
+    return id > 0 && id !== log.compacted?.orphanErasureId && wantsCompaction(state);
   }
 
   async begin(pass: Pass): Promise<Sweep | undefined> {
     const { log, state } = this.#topic;
     // A superseded original that is still there would keep its copy.
     if (isBehind(pass.compacted, state)) return undefined;
-    const { id: erasureId, endOffset: end } = state.erasure;
+    const { id: orphanErasureId, endOffset: end } = state.orphanErasure;
     const isOrphan = orphanTestOf(state);
     return {
       end,
@@ -40,7 +40,7 @@ export class OrphanEraser implements Rule {
       finish() {
         // A repair may have brought back a copy.
         if (log.repairedFrom >= end)
-          log.compacted = { ...(log.compacted ?? NOT_COMPACTED), erasureId };
+          log.compacted = { ...(log.compacted ?? NOT_COMPACTED), orphanErasureId };
       },
     };
   }
@@ -48,8 +48,8 @@ export class OrphanEraser implements Rule {
 
 /** The result must be given every record that compaction leaves, once and in order. Records without a key are left alone. */
 function orphanTestOf(state: PartitionState): VisitRecord<boolean> {
-  const { startOffset } = state.erasure;
-  const kept = new Set(state.erasure.kept);
+  const { startOffset } = state.orphanErasure;
+  const kept = new Set(state.orphanErasure.kept);
   const key: RecordKey = { start: 0, end: 0, isDeletion: false };
   const copy: FoundCopy = { originalOffset: 0, start: 0 };
   // The originals whose copies have not been read yet. They all waited at the same time, which bounds their number.

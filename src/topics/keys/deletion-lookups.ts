@@ -6,7 +6,7 @@ import { type DeletionLookup, type FoundId, nameOfHash } from "../records/annota
 import { endableKeyOf, hashOfDeletedKey } from "../records/id-hashes.ts";
 import { erasesKeys, erasingRangeOf } from "../state/erasure-point.ts";
 import type { PartitionState } from "../state/partition-state.ts";
-import { restoredMarksBefore } from "../state/restore-point.ts";
+import { restoredTombstonesEnd } from "../state/restore-point.ts";
 import type { Tombstones } from "./tombstones.ts";
 
 /** The state does not show whether an ID below this offset has ended. A restore has noted no tombstones. */
@@ -33,9 +33,13 @@ export async function lookUpDeletions(
   const endOffset = state.stableOffset;
   // The log may have lost a forgotten tombstone. An ID that wrongly counted would drop a record, so those IDs end early.
   const { startOffset, compaction, restore, tombstoneRemoval } = state;
-  const removedEnd = Math.max(startOffset, compaction.marksBefore, tombstoneRemoval.removed.before);
+  const removedEnd = Math.max(
+    startOffset,
+    compaction.removedTombstonesEnd,
+    tombstoneRemoval.removed.before,
+  );
   const forgottenEnd = Math.min(removedEnd, state.endedIds.forgottenEnd);
-  const unknownEnd = Math.max(forgottenEnd, restoredMarksBefore(restore));
+  const unknownEnd = Math.max(forgottenEnd, restoredTombstonesEnd(restore));
   const endedOffsets: number[] = [];
   const [keys, offsets] = [[] as Uint8Array[], [] as number[]];
   for (const id of found) {

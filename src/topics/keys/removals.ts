@@ -48,9 +48,13 @@ export class Removals {
 
   /** That of the records which are read or appended from now on. */
   get basis(): Basis {
-    const { cleanOffset = 0, marksBefore = 0 } = this.#log.compacted ?? {};
+    const { cleanOffset = 0, removedTombstonesEnd = 0 } = this.#log.compacted ?? {};
     const decidedEnd = this.#state.transactions.forgottenEnd;
-    return { decidedEnd, compactionMark: cleanOffset + marksBefore, ...this.#renewalOf([]) };
+    return {
+      decidedEnd,
+      compactionMark: cleanOffset + removedTombstonesEnd,
+      ...this.#renewalOf([]),
+    };
   }
 
   get tombstonesMark(): number {

@@ -33,7 +33,7 @@ import { framesOfBlock, type RecordBlock } from "../../storage/record-block.ts";
 import { Cleaner } from "../cleanup/cleaner.ts";
 import { newBytesOf } from "../cleanup/compaction-plan.ts";
 import { Compactor } from "../cleanup/compactor.ts";
-import type { CompactionProgress, DeletionMarks } from "../cleanup/progress.ts";
+import type { CompactionProgress, TombstoneBounds } from "../cleanup/progress.ts";
 import { isSegmentOld, type RetainedSegment, segmentBytesOf } from "../cleanup/retention.ts";
 import { SizeMeter } from "../cleanup/size-meter.ts";
 import { inTopic, outOfRange } from "../definitions/errors.ts";
@@ -78,7 +78,7 @@ import { Fingerprints } from "../state/fingerprints.ts";
 import { refusalOfCommand } from "../state/levels.ts";
 import { decodePartitionData } from "../state/partition-data.ts";
 import { type CommandOutcome, PartitionState } from "../state/partition-state.ts";
-import { restoredMarksBefore } from "../state/restore-point.ts";
+import { restoredTombstonesEnd } from "../state/restore-point.ts";
 import { type ErasedTombstones, erasedBelow } from "../state/tombstone-removal.ts";
 import { CutHooks } from "../transactions/cut-hooks.ts";
 import { AcceptedRecords, type NewRecords } from "./accepted-records.ts";
@@ -176,7 +176,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   readonly conflicts: ConflictWindow;
   readonly compactor: Compactor;
   readonly orphanEraser: OrphanEraser;
-  readonly eraser: AbortedEraser;
+  readonly abortedEraser: AbortedEraser;
   readonly trimmedEraser: TrimmedEraser;
   readonly cleaner: Cleaner;
   readonly copies: ServedCopies;
@@ -232,7 +232,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.keyEraser = new KeyEraser(options, this);
     this.compactor = new Compactor(options);
     this.orphanEraser = new OrphanEraser(options);
-    this.eraser = new AbortedEraser(state);
+    this.abortedEraser = new AbortedEraser(state);
     this.trimmedEraser = new TrimmedEraser(options, this.copies);
     this.cleaner = new Cleaner(
       options,
@@ -240,7 +240,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
         this.keyEraser,
         this.compactor,
         this.orphanEraser,
-        this.eraser,
+        this.abortedEraser,
         this.trimmedEraser,
         new TombstoneRule(options, this),
       ],
@@ -289,17 +289,25 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     };
   }
 
-  get marks(): DeletionMarks {
+  get tombstoneBounds(): TombstoneBounds {
     const { compaction, restore, tombstoneRemoval } = this.state;
     const { erased, removed } = tombstoneRemoval;
-    const marksBefore = Math.max(
-      compaction.marksBefore,
-      restoredMarksBefore(restore),
+    const removedTombstonesEnd = Math.max(
+      compaction.removedTombstonesEnd,
+      restoredTombstonesEnd(restore),
       removed.before,
     );
-    const cleanOffset = Math.max(marksBefore, this.compactor.done.cleanOffset, erased.mark);
-    const isRepeated = removed.mark > marksBefore;
-    return { cleanOffset, marksBefore, ...(isRepeated && { cleanOffsetMin: removed.mark }) };
+    const cleanOffset = Math.max(
+      removedTombstonesEnd,
+      this.compactor.done.cleanOffset,
+      erased.mark,
+    );
+    const isRepeated = removed.mark > removedTombstonesEnd;
+    return {
+      cleanOffset,
+      removedTombstonesEnd,
+      ...(isRepeated && { cleanOffsetMin: removed.mark }),
+    };
   }
 
   get compaction(): CompactionProgress | undefined {

@@ -183,7 +183,7 @@ const SINGLE_COMMANDS = {
   /** Append times go on from the leader's clock, also when the last one is later. */
   clock: [6, struct({})],
   /** Raises the topic's `CompactionPoint`, or some of it. */
-  compact: [9, struct({ endOffset: INTEGER, cleanOffset: INTEGER, marksBefore: INTEGER })],
+  compact: [9, struct({ endOffset: INTEGER, cleanOffset: INTEGER, removedTombstonesEnd: INTEGER })],
   /**
    * Appends a block of records (see `storage/record-block.ts`) with their offsets and append times. `source` names the
    * archived topic, as in the next two.

@@ -8,7 +8,7 @@
  * | 2 | `cluster/maintenance/key-erasure.ts` | When the oldest tombstone is due, the leader proposes `erase-keys` for all of them, except those of keys with unfinished jobs (`jobs/postponed-erasure.ts`). `requested-erasures.ts` does not wait for that. |
  * | 3 | this file | When the entry is applied, its offset becomes a part of the topic's state on every replica. |
  * | 4 | `erasure/erased-filter.ts` | From then on, no reader gets the records that the tombstones below that offset erase. |
- * | 5 | `erasure/key-eraser.ts` | Every replica rewrites the segments that have such records. That ends step 4. |
+ * | 5 | `erasure/key-eraser.ts` | Every replica's cleaner removes such records from its files. That ends step 4. |
  * | 6 | `jobs/erased-jobs.ts` | Meanwhile, the leader cancels the dead letters and the retrying jobs that are erased, in the groups that do not hold retention. |
  * | 7 | `cluster/maintenance/journal-purge.ts` | Every server deletes the files of its journal that have the records. |
  */

@@ -26,7 +26,7 @@ export const NO_LEFTOVERS: Leftovers = { notedUs: undefined, trimmedEnd: 0 };
 interface LeavingState {
   readonly startOffset: number;
   readonly compaction: { readonly endOffset: number };
-  readonly transactions: Pick<TransactionTable, "aborted" | "erasedEnd">;
+  readonly transactions: Pick<TransactionTable, "aborted" | "abortedErasedEnd">;
   readonly keyErasure: KeyErasure;
 }
 
@@ -36,11 +36,11 @@ export function isLeftoversUsed({ notedUs, trimmedEnd }: Leftovers): boolean {
 
 /** Whether the journal may have records that are gone for readers. */
 export function hasRemovedRecords({ compaction, startOffset, transactions }: LeavingState) {
-  return startOffset > 0 || compaction.endOffset > 0 || transactions.erasedEnd > 0;
+  return startOffset > 0 || compaction.endOffset > 0 || transactions.abortedErasedEnd > 0;
 }
 
 function hasUnerasedAborted({ transactions }: LeavingState): boolean {
-  return transactions.aborted.end > transactions.erasedEnd;
+  return transactions.aborted.end > transactions.abortedErasedEnd;
 }
 
 export function mayHaveLeftovers(state: LeavingState): boolean {

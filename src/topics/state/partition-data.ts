@@ -18,7 +18,7 @@ import {
 } from "../../base/codec.ts";
 import { PartsWriter, writeParts } from "../../base/parts-writer.ts";
 import { needsKeyIndex, TOPIC_SETTING_TABLE, type TopicSettings } from "../definitions/settings.ts";
-import { ERASURE, type Erasure, NO_ERASURE } from "../delays/erasure.ts";
+import { NO_ORPHAN_ERASURE, ORPHAN_ERASURE, type OrphanErasure } from "../delays/erasure.ts";
 import { KeptJobs } from "../delays/kept-jobs.ts";
 import { DelayTable } from "../delays/table.ts";
 import { RecentRequests } from "../groups/jobs/commands.ts";
@@ -51,7 +51,7 @@ import {
  * How far a topic is to be compacted. This point and the records alone determine which records are removed:
  *
  * - below `endOffset`, the latest record of each key stays, and so does every record without a key;
- * - among these, the tombstones below `marksBefore` are removed too.
+ * - among these, the tombstones below `removedTombstonesEnd` are removed too.
  *
  * Replicas may therefore compact at different times and in steps of any size, and still end with the same records.
  */
@@ -66,7 +66,7 @@ const COMPACTION_POINT = struct({
   cleanOffset: INTEGER,
   cleanTimeUs: INTEGER,
   /** At most `cleanOffset`. */
-  marksBefore: INTEGER,
+  removedTombstonesEnd: INTEGER,
 });
 
 export type CompactionPoint = Decoded<typeof COMPACTION_POINT>;
@@ -76,7 +76,7 @@ export const NOT_COMPACTED: CompactionPoint = {
   endTimeUs: 0,
   cleanOffset: 0,
   cleanTimeUs: 0,
-  marksBefore: 0,
+  removedTombstonesEnd: 0,
 };
 
 /**
@@ -107,7 +107,7 @@ interface SectionData {
   conflictFloor: number;
   scopedTokens: ScopedTokens;
   groups: GroupTable;
-  /** Invariant: `marksBefore <= cleanOffset <= endOffset <= nextOffset`. */
+  /** Invariant: `removedTombstonesEnd <= cleanOffset <= endOffset <= nextOffset`. */
   compaction: CompactionPoint;
   restore: RestorePoint | undefined;
   ids: RecordIdTable;
@@ -117,7 +117,7 @@ interface SectionData {
   kafkaProducers: KafkaProducerTable;
   kafkaOffsets: KafkaOffsetTable;
   archived: ArchivedPoint;
-  erasure: Erasure;
+  orphanErasure: OrphanErasure;
   transactions: TransactionTable;
   decisions: DecisionTable;
   /** Only the coordinator of Kafka's transactions has any. */
@@ -172,7 +172,7 @@ export function newPartitionData(extent: PartitionExtent): PartitionData {
     kafkaProducers: new KafkaProducerTable(),
     kafkaOffsets: new KafkaOffsetTable(),
     archived: NOT_ARCHIVED,
-    erasure: NO_ERASURE,
+    orphanErasure: NO_ORPHAN_ERASURE,
     transactions: new TransactionTable(),
     decisions: new DecisionTable(),
     transactionalIds: new TransactionalIdTable(),
@@ -291,9 +291,9 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
     isUsed: (point) => point !== NOT_ARCHIVED,
     isOmittedFromBackups: true,
   },
-  erasure: {
+  orphanErasure: {
     tag: 11,
-    codec: ERASURE,
+    codec: ORPHAN_ERASURE,
     isUsed: ({ id }) => id > 0,
   },
   transactions: {

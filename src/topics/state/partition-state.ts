@@ -8,7 +8,7 @@ import {
   TOPIC_SETTING_TABLE,
   type TopicSettings,
 } from "../definitions/settings.ts";
-import { type Erasure, erasureAfter } from "../delays/erasure.ts";
+import { type OrphanErasure, orphanErasureAfter } from "../delays/erasure.ts";
 import type { KeptJobs } from "../delays/kept-jobs.ts";
 import { type DelayTable, TOO_MANY_DELAYED, WAITING_RECORDS_MAX } from "../delays/table.ts";
 import type { GroupCommand } from "../groups/commands.ts";
@@ -159,7 +159,12 @@ export class PartitionState {
     // A compacted segment may extend beyond the point, which never passes a waiting record.
     const end = Math.min(known.compactedTo ?? 0, data.delays.waiting.oldestOffset);
     if (end === 0) return;
-    data.compaction = { ...NOT_COMPACTED, endOffset: end, cleanOffset: end, marksBefore: end };
+    data.compaction = {
+      ...NOT_COMPACTED,
+      endOffset: end,
+      cleanOffset: end,
+      removedTombstonesEnd: end,
+    };
   }
 
   /** The state of a new topic. */
@@ -270,7 +275,7 @@ export class PartitionState {
   /** Offsets below this one may lack a record, because it was compacted or erased, or the archive of a restore lacked it. */
   get gapEnd(): number {
     const { compaction, keyErasure, restore, transactions } = this.#data;
-    const erasedEnd = Math.max(transactions.erasedEnd, keyErasure.recordsEnd);
+    const erasedEnd = Math.max(transactions.abortedErasedEnd, keyErasure.recordsEnd);
     return Math.max(compaction.endOffset, restore?.gapEnd ?? 0, erasedEnd);
   }
 
@@ -289,8 +294,8 @@ export class PartitionState {
     return this.#data.isReadByKey;
   }
 
-  get erasure(): Erasure {
-    return this.#data.erasure;
+  get orphanErasure(): OrphanErasure {
+    return this.#data.orphanErasure;
   }
 
   get keyErasure(): KeyErasure {
@@ -446,8 +451,11 @@ export class PartitionState {
     assert(data.startOffset >= startOffset, "A topic's first offset went back");
     assert(data.nextOffset >= nextOffset, "A topic's next offset went back");
     assert(data.startOffset <= data.nextOffset, "A topic's first offset is beyond its end");
-    const { marksBefore, cleanOffset, endOffset } = data.compaction;
-    assert(marksBefore <= cleanOffset, "Tombstones would be removed before their keys are clean");
+    const { removedTombstonesEnd, cleanOffset, endOffset } = data.compaction;
+    assert(
+      removedTombstonesEnd <= cleanOffset,
+      "Tombstones would be removed before their keys are clean",
+    );
     assert(cleanOffset <= endOffset, "A topic is clean beyond the end of its compaction");
     assert(endOffset <= data.nextOffset, "A compaction ends beyond the end of its topic");
     return outcome;
@@ -534,7 +542,7 @@ export class PartitionState {
       case "compact":
         return this.#compact(command);
       case "erase-copies":
-        data.erasure = erasureAfter(this, command, raftIndex);
+        data.orphanErasure = orphanErasureAfter(this, command, raftIndex);
         return { kind: "compacted" };
       case "erase-keys":
       case "erase-marked-keys":
@@ -948,9 +956,9 @@ export class PartitionState {
   /** Raises the point. No part of it ever falls. */
   #compact(command: CommandOf<"compact">): CommandOutcome {
     const data = this.#data;
-    const { clockUs, endOffset, cleanOffset, marksBefore } = command;
+    const { clockUs, endOffset, cleanOffset, removedTombstonesEnd } = command;
     const point = data.compaction;
-    const fitsPoint = cleanOffset <= point.endOffset && marksBefore <= point.cleanOffset;
+    const fitsPoint = cleanOffset <= point.endOffset && removedTombstonesEnd <= point.cleanOffset;
     if (endOffset > removableEndOf(data) || !fitsPoint) {
       return refuse("OFFSET_OUT_OF_RANGE", { offset: endOffset });
     }
@@ -960,7 +968,7 @@ export class PartitionState {
       ...point,
       ...(endOffset > point.endOffset && { endOffset, endTimeUs: clockUs }),
       ...(cleanOffset > point.cleanOffset && { cleanOffset, cleanTimeUs: clockUs }),
-      marksBefore: Math.max(point.marksBefore, marksBefore),
+      removedTombstonesEnd: Math.max(point.removedTombstonesEnd, removedTombstonesEnd),
     };
     return { kind: "compacted" };
   }

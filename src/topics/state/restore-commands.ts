@@ -8,7 +8,7 @@ import { ERASE_AUTO } from "../../base/setting-definitions.ts";
 import type { RecordBlock } from "../../storage/record-block.ts";
 import { type Refusal, refuse } from "../definitions/errors.ts";
 import { idBaseAfter } from "../definitions/id-base.ts";
-import { restoredErasure } from "../delays/erasure.ts";
+import { restoredOrphanErasure } from "../delays/erasure.ts";
 import { TOO_MANY_DELAYED, WAITING_RECORDS_MAX } from "../delays/table.ts";
 import { hasMarkedTombstone } from "../records/erasing-mark.ts";
 import { mayHaveReservedHeaders } from "../records/record.ts";
@@ -200,9 +200,9 @@ function merged(end: RestoreEnd): PartitionData {
     staged: own.staged,
     decisions: own.decisions,
     transactionalIds: own.transactionalIds,
-    erasure: isNewer
-      ? own.erasure
-      : restoredErasure(archived.erasure, startOffset, compaction.endOffset),
+    orphanErasure: isNewer
+      ? own.orphanErasure
+      : restoredOrphanErasure(archived.orphanErasure, startOffset, compaction.endOffset),
   };
 }
 

@@ -74,10 +74,10 @@ export function wholeState({ partialState }: RestorePoint): Uint8Array {
 
 /**
  * The offset below which the restored records may lack tombstones. The source of a restore names it after a `~`. It is
- * not the archived state's `marksBefore`: an archive keeps tombstones that its topic removes later, together with the
+ * not the archived state's `removedTombstonesEnd`: an archive keeps tombstones that its topic removes later, together with the
  * records that they delete. A removed tombstone leaves a gap, so none is missing after the last gap.
  */
-export function restoredMarksBefore(point: RestorePoint | undefined): number {
+export function restoredTombstonesEnd(point: RestorePoint | undefined): number {
   if (point === undefined || point.gapEnd === 0) return 0;
   return Math.min(Number(/~(\d+)/.exec(point.source)?.[1] ?? 0), point.gapEnd);
 }

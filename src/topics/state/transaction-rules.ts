@@ -107,18 +107,18 @@ function stageOffset(
 
 function eraseAborted(data: PartitionData, endOffset: number): TransactionOutcome {
   if (endOffset > removableEndOf(data)) return refuse("OFFSET_OUT_OF_RANGE", { offset: endOffset });
-  data.transactions.erasedEnd = Math.max(data.transactions.erasedEnd, endOffset);
+  data.transactions.abortedErasedEnd = Math.max(data.transactions.abortedErasedEnd, endOffset);
   // Replicas erase at different times, so no condition may depend on these records any more.
   data.conflictFloor = Math.max(data.conflictFloor, endOffset);
   return DONE;
 }
 
 function forgetAborted({ transactions }: PartitionData, endOffset: number): TransactionOutcome {
-  if (endOffset > transactions.erasedEnd)
+  if (endOffset > transactions.abortedErasedEnd)
     return refuse("OFFSET_OUT_OF_RANGE", { offset: endOffset });
   transactions.forgottenEnd = Math.max(transactions.forgottenEnd, endOffset);
   assert(
-    transactions.forgottenEnd <= transactions.erasedEnd,
+    transactions.forgottenEnd <= transactions.abortedErasedEnd,
     "Aborted records are forgotten up to offset %s before they are erased",
     transactions.forgottenEnd,
   );

@@ -55,7 +55,7 @@ const TABLE = struct({
   endedCount: INTEGER,
   ended: listOf(INTEGER),
   aborted: codecOf(ExactRanges),
-  erasedEnd: INTEGER,
+  abortedErasedEnd: INTEGER,
   forgottenEnd: INTEGER,
   open: listOf(
     struct({
@@ -74,8 +74,8 @@ export class TransactionTable {
   /** When a transaction last changed the records, offsets or consumer groups of the partition; 0 if none has. */
   lastUseUs = 0;
   /** Replicas remove the aborted records below this offset from their files: see `erasure/aborted-eraser.ts`. */
-  erasedEnd = 0;
-  /** All replicas have done so below this offset, and the ranges are dropped. It is at most {@link erasedEnd}. */
+  abortedErasedEnd = 0;
+  /** All replicas have done so below this offset, and the ranges are dropped. It is at most {@link abortedErasedEnd}. */
   forgottenEnd = 0;
   #aborted = new ExactRanges();
   readonly #open = new Map<string, OpenTransaction>();
@@ -156,7 +156,7 @@ export class TransactionTable {
 
   /** Whether the record is aborted, and must not be written to a file again. */
   isErased(offset: number): boolean {
-    return offset < this.erasedEnd && this.#aborted.has(offset);
+    return offset < this.abortedErasedEnd && this.#aborted.has(offset);
   }
 
   /** The oldest comes first. */
@@ -317,9 +317,17 @@ export class TransactionTable {
 
   /** Bytes: see {@link TABLE}. */
   encode(writer: ByteWriter): void {
-    const { lastUseUs, endedCount, erasedEnd, forgottenEnd } = this;
+    const { lastUseUs, endedCount, abortedErasedEnd, forgottenEnd } = this;
     const [ended, aborted, open] = [this.#ended, this.#aborted, [...this.open()]];
-    TABLE.write(writer, { lastUseUs, endedCount, ended, aborted, erasedEnd, forgottenEnd, open });
+    TABLE.write(writer, {
+      lastUseUs,
+      endedCount,
+      ended,
+      aborted,
+      abortedErasedEnd,
+      forgottenEnd,
+      open,
+    });
   }
 
   static decode(reader: ByteReader): TransactionTable {
@@ -329,7 +337,7 @@ export class TransactionTable {
     table.#endedCount = saved.endedCount;
     table.#ended = [...saved.ended];
     table.#aborted = saved.aborted;
-    table.erasedEnd = saved.erasedEnd;
+    table.abortedErasedEnd = saved.abortedErasedEnd;
     table.forgottenEnd = saved.forgottenEnd;
     for (const open of saved.open) {
       table.#add(open);

@@ -147,7 +147,7 @@ async function renewed(t: TestContext) {
   const unknownUs = await world.moment();
   await world.append("b", "a=bad", "tick=1");
   await world.compact();
-  assert.ok(world.topic.marks.marksBefore > 4);
+  assert.ok(world.topic.tombstoneBounds.removedTombstonesEnd > 4);
   return { ...world, earlyUs, firstUs, unknownUs, secondUs: await world.backUp() };
 }
 

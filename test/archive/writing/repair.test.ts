@@ -275,7 +275,7 @@ test("a repair of a compacted topic revives no deleted key, and claims no time t
     await backUp();
     await compact();
     const isRemoved = deletionRetentionMs === 1_000;
-    assert.equal(topic.marks.marksBefore > 1, isRemoved);
+    assert.equal(topic.tombstoneBounds.removedTombstonesEnd > 1, isRemoved);
     store.objects.delete(keys("parts")[1] ?? "");
     const { damage } = await backUp();
     assert.equal(damage.length, 1);
@@ -285,7 +285,7 @@ test("a repair of a compacted topic revives no deleted key, and claims no time t
       offsets.filter((offset) => offset < 2),
       isRemoved ? [] : [0, 1],
     );
-    assert.equal((await open()).head?.marksBefore, topic.marks.marksBefore);
+    assert.equal((await open()).head?.marksBefore, topic.tombstoneBounds.removedTombstonesEnd);
     assert.deepEqual(await restored(first.timeUs), first.content);
     await assert.rejects(restored(second.timeUs), REFUSED);
   }
@@ -352,7 +352,7 @@ test("an unlisted part from before the removal of a tombstone does not revive it
   // All heads were lost, and the new upload was interrupted after its first part.
   const archive = await open();
   const head = archive.head ?? assert.fail();
-  const { marksBefore } = topic.marks;
+  const { removedTombstonesEnd: marksBefore } = topic.tombstoneBounds;
   await archive.commit({ ...head, parts: head.parts.slice(0, 1), state: undefined, marksBefore });
   await backUp();
   assert.deepEqual(await restored(), await contentOf(node, "t"));

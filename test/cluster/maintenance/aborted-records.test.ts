@@ -64,8 +64,8 @@ for (const [where, compactionKeyBytesMax] of [
     await topic.produce({ records: bodies("c=2", "=last") });
     await clock.advance(5 * ROUND_MS);
     assert.deepEqual(await stored(node), ["a=1", "b=1", "c=1", "a=open", "c=2", "=last"]);
-    assert.deepEqual([topic.compaction?.removedRecords, topic.compaction?.markCount], [4, 0]);
-    const beyond = { endOffset: 8, cleanOffset: 0, marksBefore: 0 };
+    assert.deepEqual([topic.compaction?.removedRecords, topic.compaction?.tombstoneCount], [4, 0]);
+    const beyond = { endOffset: 8, cleanOffset: 0, removedTombstonesEnd: 0 };
     await assert.rejects(node.work.replicas.find("t").handle.compact(beyond), {
       reason: "OFFSET_OUT_OF_RANGE",
     });
@@ -209,7 +209,7 @@ test(
     await cluster.until(() => pieceCount >= 2);
     const led = (await cluster.leads("t")).node.work.replicas.find("t");
     await cluster.run(propose(led, { kind: "erase-aborted", endOffset: 7 }, "done"));
-    await cluster.until(() => led.machine.eraser.savedEnd === 7);
+    await cluster.until(() => led.machine.abortedEraser.savedEnd === 7);
     await cluster.clock.advance(3 * ROUND_MS);
     const { history, state } = cluster.node(copier).work.replicas.find("t").machine;
     assert.ok(history.nextOffset > state.nextOffset, "the copy is unfinished");

@@ -103,7 +103,7 @@ test("a postponed compaction reports the space that it has compared", async (t) 
   for (const key of ["ann", "ann", "bob", "cy"]) await append("files", key, "-".repeat(100 * KIB));
   const { machine, handle } = replicaOf("files");
   const { fs } = cluster.server("a");
-  await cluster.run(handle.compact({ endOffset: 3, cleanOffset: 0, marksBefore: 0 }));
+  await cluster.run(handle.compact({ endOffset: 3, cleanOffset: 0, removedTombstonesEnd: 0 }));
   let freeBytes = 100 * KIB;
   t.mock.method(fs, "space", async () => ({ freeBytes, totalBytes: 100 * MIB }));
   const warn = t.mock.method(cluster.node("a").work.logger, "warn");

@@ -73,7 +73,7 @@ test("All replicas keep the latest record of each key, and deletion marks for th
     const topic = cluster.node(name).topics.topic("t");
     const last = [0, 1, 2, 3, 100].map((count) => topic.resolve({ at: "last", count }));
     assert.deepEqual(await cluster.run(Promise.all(last)), [63, 62, 61, 0, 0]);
-    assert.deepEqual([topic.compaction?.removedRecords, topic.compaction?.markCount], [61, 0]);
+    assert.deepEqual([topic.compaction?.removedRecords, topic.compaction?.tombstoneCount], [61, 0]);
   }
 });
 

@@ -413,7 +413,7 @@ for (const [name, compactionKeyBytesMax] of [
     for (const record of ["ann", "ann=new", "bob=2", "cy=1"]) await append(cluster, [record]);
     await cluster.clock.advance(2 * LAG_MS);
     assert.deepEqual(await read(cluster, "a"), ["ann=deleted", "ann=new", "bob=2", "cy=1"]);
-    assert.equal((await leaderOf(cluster)).compaction?.markCount, 1);
+    assert.equal((await leaderOf(cluster)).compaction?.tombstoneCount, 1);
     await backUp();
     const { node } = await startNode(OPTIONS);
     t.after(() => node.close());

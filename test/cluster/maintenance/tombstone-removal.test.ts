@@ -70,7 +70,7 @@ test("a tombstone leaves the segments and key files of every replica after its r
   await cluster.clock.advance(WHOLE_MS);
   for (const name of ["a", "b", "c"]) {
     assert.equal(await after(0, name), `row=1 row=deleted ${rest}`);
-    assert.equal(topic(name).marks.marksBefore, 10);
+    assert.equal(topic(name).tombstoneBounds.removedTombstonesEnd, 10);
     const files = [...cluster.server(name).fs.dump()];
     const holders = files.filter(([, bytes]) => Buffer.from(bytes).includes("secret-user"));
     assert.deepEqual(
@@ -126,11 +126,14 @@ test("a postponed tombstone stays, and leaves after its own erasure", async (t) 
   await cluster.run(topic().groups.create("queue", 1, { holdsRetention: 1, skipsTombstones: 1 }));
   await append("ann=job ann bob");
   assert.equal(await after(WHOLE_MS), "ann=job ann=deleted");
-  const { cleanOffset } = topic().marks;
+  const { cleanOffset } = topic().tombstoneBounds;
   await cluster.run(topic().groups.delete("queue"));
   assert.equal(await after(RETENTION_MS), "ann=deleted");
   assert.equal(await after(WHOLE_MS), "");
-  assert.ok((topic().marks.cleanOffsetMin ?? 0) > cleanOffset, "a reader may have got the job");
+  assert.ok(
+    (topic().tombstoneBounds.cleanOffsetMin ?? 0) > cleanOffset,
+    "a reader may have got the job",
+  );
 });
 
 test("a null value leaves only after it has erased too", async (t) => {
@@ -174,7 +177,7 @@ test("a backup that never saw a tombstone does not bring its key back", async (t
   const copy = await start(t, 1, "none");
   await copy.cluster.run(restoreAll(store, copy.cluster.node("a")));
   assert.equal(await copy.after(0), "bob=1");
-  assert.equal(copy.topic().marks.marksBefore, 3);
+  assert.equal(copy.topic().tombstoneBounds.removedTombstonesEnd, 3);
 });
 
 test("readers are still told after the checkpoint is lost", async (t) => {
@@ -189,5 +192,5 @@ test("readers are still told after the checkpoint is lost", async (t) => {
   await cluster.start("a", OPTIONS);
   await cluster.leads("t");
   assert.equal(await after(0), "bob=1 cy=1");
-  assert.equal(topic().marks.marksBefore, 3);
+  assert.equal(topic().tombstoneBounds.removedTombstonesEnd, 3);
 });

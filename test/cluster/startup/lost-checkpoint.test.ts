@@ -327,8 +327,8 @@ test("with a lost checkpoint no reader misses a deletion whose mark is gone", as
   const deletion = [toBody({ key: "b", value: "1" }), toBody({ key: "b", value: undefined })];
   for (const records of [deletion, updates, updates]) await topic.produce({ records });
   await first.clock.advance(300_000);
-  const { marksBefore } = topic.marks;
-  assert.ok(marksBefore > 0);
+  const { removedTombstonesEnd } = topic.tombstoneBounds;
+  assert.ok(removedTombstonesEnd > 0);
   // Until the journal does not have all of the topic any more.
   for (let at = 0; at < 200; at += 1) {
     await first.node.topics.topic("default").produce({ records: texts("x".repeat(3_000)) });
@@ -341,7 +341,7 @@ test("with a lost checkpoint no reader misses a deletion whose mark is gone", as
   const id = topic.info.id;
   assert.ok(files.delete(`topics/${id}/checkpoint`));
   const { node } = await startOn(files);
-  assert.ok(node.topics.topic("t").marks.marksBefore >= marksBefore);
+  assert.ok(node.topics.topic("t").tombstoneBounds.removedTombstonesEnd >= removedTombstonesEnd);
   await node.close();
 });
 

@@ -375,7 +375,7 @@ test("how a server is comes whole, with all that it says", async (t) => {
     underReplicated: { topicIds: [7], count: 1001 },
     behind: [{ nodeId: "three", replicas: 2, entries: 9, topicIds: [7, 8] }],
     load: { callsPerSecond: 6, rates, topics: [{ topic: "orders", rates, lagEntries: 8 }] },
-    compacted: [{ replicaId: 12, erasedEnd: 7, keysErasedOffset: 9, cleanOffset: 2 ** 40 }],
+    compacted: [{ replicaId: 12, abortedErasedEnd: 7, keysErasedOffset: 9, cleanOffset: 2 ** 40 }],
     stoppedGroups: [{ topic: "orders", group: "billing" }],
     failedGroups: [{ topic: "orders", group: "mails" }],
     overdueMaintenance: ['has made no progress with the compaction of "orders" for 16 minutes'],

@@ -9,12 +9,12 @@ const AT = (offset: number): Start => ({ at: "offset", offset });
 const FROM_START: Start = undefined;
 const LAST: Start = { at: "last", count: 3 };
 
-/** A topic of which the first 10 records were trimmed; compacted up to `cleanOffset`, marks are gone below `marksBefore`. */
-async function topicAt(cleanOffset: number, marksBefore: number): Promise<FakeTopic> {
+/** A topic of which the first 10 records were trimmed; compacted up to `cleanOffset`, marks are gone below `removedTombstonesEnd`. */
+async function topicAt(cleanOffset: number, removedTombstonesEnd: number): Promise<FakeTopic> {
   const topic = new FakeTopic("t", 1, {});
   await topic.produce({ records: Array.from({ length: 500 }, () => new Uint8Array(0)) });
   await topic.trim(10);
-  topic.marks = { cleanOffset, marksBefore };
+  topic.tombstoneBounds = { cleanOffset, removedTombstonesEnd };
   return topic;
 }
 
@@ -28,9 +28,9 @@ test("a reader from the start is refused only when marks go that were there when
     const watch = new DeletionWatch(topic, { start, cleanOffset: 0 }, offset);
     assert.equal(watch.cleanOffset, 300);
     watch.check(offset);
-    topic.marks = { cleanOffset: 450, marksBefore: 300 };
+    topic.tombstoneBounds = { cleanOffset: 450, removedTombstonesEnd: 300 };
     watch.check(50);
-    topic.marks = { cleanOffset: 450, marksBefore: 450 };
+    topic.tombstoneBounds = { cleanOffset: 450, removedTombstonesEnd: 450 };
     watch.check(450);
     assert.throws(() => watch.check(449), {
       reason: "DELETIONS_MISSED",
@@ -53,10 +53,10 @@ test("what an answer said lets a reader go on, also at a replica that is less cl
   const next = new DeletionWatch(topic, { start: AT(20), cleanOffset: 250 }, 20);
   next.check(20);
   assert.equal(next.cleanOffset, 250);
-  topic.marks = { cleanOffset: 220, marksBefore: 200 };
+  topic.tombstoneBounds = { cleanOffset: 220, removedTombstonesEnd: 200 };
   const elsewhere = new DeletionWatch(topic, { start: AT(30), cleanOffset: 250 }, 30);
   assert.equal(elsewhere.cleanOffset, 220, "it gets records there that are gone elsewhere");
-  topic.marks = { cleanOffset: 0, marksBefore: 0 };
+  topic.tombstoneBounds = { cleanOffset: 0, removedTombstonesEnd: 0 };
   const uncompacted = new DeletionWatch(topic, { start: AT(30), cleanOffset: 250 }, 30);
   assert.equal(uncompacted.cleanOffset, 1, "clients go on with what they had when there is none");
 });

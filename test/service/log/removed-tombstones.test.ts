@@ -103,7 +103,7 @@ test("expired HTTP streams leave nothing, and the readers of a live one continue
   await wait();
   await wait();
   const stored = await topic.readStored(0, { recordsMax: 100, bytesMax: 10_000 });
-  assert.ok(topic.marks.marksBefore >= topic.status().nextOffset);
+  assert.ok(topic.tombstoneBounds.removedTombstonesEnd >= topic.status().nextOffset);
   assert.doesNotMatch(
     `${Buffer.from(stored.bytes.subarray(0, stored.ends[stored.count - 1]))}`,
     /early|late/,

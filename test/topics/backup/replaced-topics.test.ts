@@ -185,7 +185,7 @@ test("a restored topic knows which tombstones it lacks", async (t) => {
   await clock.advance(20_000);
   const missed = { reason: "DELETIONS_MISSED" };
   assert.throws(() => resume(first), missed);
-  const { marksBefore } = first.marks;
+  const { removedTombstonesEnd } = first.tombstoneBounds;
   const store = await backUp(node);
   const untilUs = clock.wallUs();
   await clock.advance(1_000);
@@ -199,7 +199,7 @@ test("a restored topic knows which tombstones it lacks", async (t) => {
   assert.throws(() => resume(whole), missed);
   const again = await restore(node, await backUp(node));
   assert.throws(() => resume(again), missed);
-  assert.equal(again.marks.marksBefore, marksBefore);
+  assert.equal(again.tombstoneBounds.removedTombstonesEnd, removedTombstonesEnd);
 });
 
 test("a reader gets the tombstones that an archive has kept longer than its topic", async (t) => {

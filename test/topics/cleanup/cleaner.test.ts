@@ -42,7 +42,7 @@ test("a segment is rewritten once for compaction and for more deleted keys than 
     history,
     keys.map((_, at) => `key ${(at * 7) % 400}`),
   );
-  history.add({ kind: "compact", endOffset, cleanOffset: 0, marksBefore: 0 });
+  history.add({ kind: "compact", endOffset, cleanOffset: 0, removedTombstonesEnd: 0 });
   const mirror = await open(history, SMALL, 8 * KIB);
   mirror.featureLevel = 25;
   const rewrite = t.mock.method(mirror.log, "rewrite");
@@ -105,7 +105,7 @@ test("a compaction that has no room does not hold up an erasure", async () => {
   const history = erasingHistory();
   history.add({ kind: "settings", changes: { compaction: 1 }, cleared: [] });
   for (const key of [...keysOf(100), "key 1", "key 2"]) history.append([{ key, value: "value" }]);
-  history.add({ kind: "compact", endOffset: 101, cleanOffset: 0, marksBefore: 0 });
+  history.add({ kind: "compact", endOffset: 101, cleanOffset: 0, removedTombstonesEnd: 0 });
   erase(history, ["key 0"]);
   const mirror = await open(history);
   const refuse = () => Promise.reject(diskFull("rewrite a segment"));

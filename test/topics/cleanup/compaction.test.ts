@@ -27,7 +27,7 @@ test("the latest record of each key stays, with its offset", async () => {
   const mirror = new Mirror(makeRandom(1), SMALL, 1_000);
   await mirror.open();
   mirror.apply(history);
-  history.add({ kind: "compact", endOffset: 8, cleanOffset: 0, marksBefore: 0 });
+  history.add({ kind: "compact", endOffset: 8, cleanOffset: 0, removedTombstonesEnd: 0 });
   mirror.apply(history);
   await mirror.compact();
   assert.deepEqual(await mirror.read(), [
@@ -38,14 +38,14 @@ test("the latest record of each key stays, with its offset", async () => {
     "7 b=2",
     "8 a=3",
   ]);
-  history.add({ kind: "compact", endOffset: 8, cleanOffset: 8, marksBefore: 0 });
-  history.add({ kind: "compact", endOffset: 8, cleanOffset: 8, marksBefore: 8 });
+  history.add({ kind: "compact", endOffset: 8, cleanOffset: 8, removedTombstonesEnd: 0 });
+  history.add({ kind: "compact", endOffset: 8, cleanOffset: 8, removedTombstonesEnd: 8 });
   mirror.apply(history);
   await mirror.compact();
   assert.deepEqual(await mirror.read(), ["2 =no key", "3 a=2", "4 =no key", "7 b=2", "8 a=3"]);
   assert.deepEqual(await mirror.read(), leftOf(history.written, mirror.replica.state.compaction));
-  const { removedRecords, freedBytes, markCount } = mirror.replica.compactor.done;
-  assert.deepEqual({ removedRecords, markCount }, { removedRecords: 4, markCount: 0 });
+  const { removedRecords, freedBytes, tombstoneCount } = mirror.replica.compactor.done;
+  assert.deepEqual({ removedRecords, tombstoneCount }, { removedRecords: 4, tombstoneCount: 0 });
   assert(freedBytes > 0);
 });
 
@@ -54,7 +54,7 @@ test("a compaction that makes the files of a copy larger frees nothing, and is s
   for (let count = 0; count < 50; count += 1) {
     history.append([{ key: `${Math.max(count, 1)}`, value: "x" }]);
   }
-  history.add({ kind: "compact", endOffset: 49, cleanOffset: 0, marksBefore: 0 });
+  history.add({ kind: "compact", endOffset: 49, cleanOffset: 0, removedTombstonesEnd: 0 });
   const source = new Mirror(makeRandom(2), SMALL, 1_000);
   const copy = new Mirror(makeRandom(3), { ...SMALL, segmentBytesMax: 100_000 }, 100_000);
   await source.open();
@@ -84,7 +84,7 @@ test("a replica and its copy say how much is removed, and how much is left to do
   await copy.open();
   source.apply(history);
   const { diskBytes } = source.log;
-  history.add({ kind: "compact", endOffset: 39, cleanOffset: 0, marksBefore: 0 });
+  history.add({ kind: "compact", endOffset: 39, cleanOffset: 0, removedTombstonesEnd: 0 });
   source.apply(history);
   assert.equal(source.replica.compaction?.pendingBytes, diskBytes);
   await source.compact();
@@ -106,7 +106,7 @@ test("a full disk stops compaction, which goes on when there is room", async () 
   const mirror = new Mirror(makeRandom(1), SMALL, 1_000);
   await mirror.open();
   mirror.apply(history);
-  history.add({ kind: "compact", endOffset: 39, cleanOffset: 0, marksBefore: 0 });
+  history.add({ kind: "compact", endOffset: 39, cleanOffset: 0, removedTombstonesEnd: 0 });
   mirror.apply(history);
   await mirror.checkpoint();
   const names = [...mirror.fs.dump().keys()];
@@ -131,7 +131,7 @@ test("without its checkpoint a compacted log is found as it was", async () => {
     const mirror = new Mirror(makeRandom(1), SMALL, 1_000);
     await mirror.open();
     mirror.apply(history);
-    history.add({ kind: "compact", endOffset, cleanOffset: 0, marksBefore: 0 });
+    history.add({ kind: "compact", endOffset, cleanOffset: 0, removedTombstonesEnd: 0 });
     mirror.apply(history);
     await mirror.compact();
     const frames: string[] = [];

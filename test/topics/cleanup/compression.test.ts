@@ -239,7 +239,7 @@ test("a compressed topic that has lost its checkpoint keeps every record, and ta
     await append(cluster, 1, () => true);
     await cluster.clock.advance(60_000);
     await assertRecords(cluster, node, 0, end);
-    assert.equal(node.topics.topic(TOPIC).marks.marksBefore, 0);
+    assert.equal(node.topics.topic(TOPIC).tombstoneBounds.removedTombstonesEnd, 0);
     await cluster.stop("a");
   }
 });
@@ -254,7 +254,7 @@ test("a crash at any step of appending, compressing and compacting batches loses
     }));
     history.append(records, entry % 3 > 0);
   }
-  history.add({ kind: "compact", endOffset: 15, cleanOffset: 0, marksBefore: 0 });
+  history.add({ kind: "compact", endOffset: 15, cleanOffset: 0, removedTombstonesEnd: 0 });
   const live = async (mirror: Mirror) => {
     do {
       mirror.apply(history, 3);

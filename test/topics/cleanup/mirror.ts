@@ -107,7 +107,7 @@ export function leftOf(written: readonly Written[], point: CompactionPoint): str
     const isGone =
       key !== "" &&
       offset < point.endOffset &&
-      (written.some(isLater) || (value === undefined && offset < point.marksBefore));
+      (written.some(isLater) || (value === undefined && offset < point.removedTombstonesEnd));
     return isGone ? [] : [`${offset} ${key}=${value ?? "deleted"}`];
   });
 }

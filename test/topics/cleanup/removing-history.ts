@@ -44,7 +44,12 @@ export class RemovingHistory extends History {
       const { endOffset: last } = state.compaction;
       const end = Math.min(state.nextOffset - 1, state.delays.waiting.oldestOffset);
       const endOffset = between(last, Math.max(last, end));
-      this.add({ kind: "compact", endOffset, cleanOffset: last, marksBefore: between(0, last) });
+      this.add({
+        kind: "compact",
+        endOffset,
+        cleanOffset: last,
+        removedTombstonesEnd: between(0, last),
+      });
       if (this.#below(2) === 0) this.add({ kind: "erase-copies", endOffset, kept: [] });
     }
     if (this.#below(3) === 0) {

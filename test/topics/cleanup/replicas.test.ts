@@ -95,12 +95,12 @@ class Group {
     const isClean = (offset: number) => {
       return this.mirrors.every(({ replica }) => replica.savedCleanOffset >= offset);
     };
-    let { endOffset, cleanOffset, marksBefore } = compaction;
-    if (marksBefore < cleanOffset) {
-      if (isClean(cleanOffset)) marksBefore = cleanOffset;
+    let { endOffset, cleanOffset, removedTombstonesEnd } = compaction;
+    if (removedTombstonesEnd < cleanOffset) {
+      if (isClean(cleanOffset)) removedTombstonesEnd = cleanOffset;
     } else if (isClean(endOffset)) cleanOffset = endOffset;
     endOffset = Math.max(endOffset, nextOffset - 1 - this.#upTo(8));
-    this.history.add({ kind: "compact", endOffset, cleanOffset, marksBefore });
+    this.history.add({ kind: "compact", endOffset, cleanOffset, removedTombstonesEnd });
   }
 
   async #compactInPart(mirror: Mirror): Promise<void> {

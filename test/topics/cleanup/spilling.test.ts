@@ -18,7 +18,12 @@ const LARGE = { segmentBytesMax: 64 * KIB, segmentRecordsMax: 10_000 };
 async function dueMirror(written: readonly Written[], limits: typeof SMALL, keyBytesMax: number) {
   const history = new History();
   for (let at = 0; at < written.length; at += 10) history.append(written.slice(at, at + 10));
-  history.add({ kind: "compact", endOffset: written.length, cleanOffset: 0, marksBefore: 0 });
+  history.add({
+    kind: "compact",
+    endOffset: written.length,
+    cleanOffset: 0,
+    removedTombstonesEnd: 0,
+  });
   const mirror = new Mirror(makeRandom(1), limits, keyBytesMax);
   await mirror.open();
   mirror.apply(history);
@@ -72,13 +77,14 @@ for (const seed of seedsFromEnv(isAtLeast("release") ? 10 : 4)) {
       await mirror.compact({ seed, spill: shortSpill(mirror.fs, writeCount) });
       assert.deepEqual(await mirror.read(), leftOf(first, history.state.compaction));
       for (let at = 0; at < 150; at += 10) history.append(second.slice(at, at + 10));
-      history.add({ kind: "compact", endOffset: 150, cleanOffset: 150, marksBefore: 0 });
-      history.add({ kind: "compact", endOffset: 295, cleanOffset: 150, marksBefore: 150 });
+      history.add({ kind: "compact", endOffset: 150, cleanOffset: 150, removedTombstonesEnd: 0 });
+      history.add({ kind: "compact", endOffset: 295, cleanOffset: 150, removedTombstonesEnd: 150 });
       mirror.apply(history);
       await mirror.compact({ seed, spill: shortSpill(mirror.fs, writeCount) });
       assert.deepEqual(await mirror.read(), leftOf(history.written, history.state.compaction));
-      const { removedRecords, markCount, marksBefore } = mirror.replica.compactor.done;
-      counts.add(`${removedRecords} ${markCount} ${marksBefore}`);
+      const { removedRecords, tombstoneCount, removedTombstonesEnd } =
+        mirror.replica.compactor.done;
+      counts.add(`${removedRecords} ${tombstoneCount} ${removedTombstonesEnd}`);
       assert.equal(mirror.fs.deletedAndOpenCount, 0, "the spill file is closed");
       assert(![...mirror.fs.sizes().keys()].some((name) => name.endsWith(".tmp")));
     }

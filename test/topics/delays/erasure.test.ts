@@ -121,7 +121,7 @@ test("a copy that has outlived its tombstone is erased from the topic, the archi
   await pass();
   await append(topic, "other", "1");
   await pass();
-  assert.deepEqual([isInFiles(fs), topic.compaction?.markCount], [true, 0]);
+  assert.deepEqual([isInFiles(fs), topic.compaction?.tombstoneCount], [true, 0]);
   const store = new MemoryStore();
   const backUp = () => {
     store.nowMs = clock.wallUs() / 1_000;

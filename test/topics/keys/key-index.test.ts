@@ -185,12 +185,20 @@ for (const seed of shareOfTier(seedsFromEnv(isAtLeast("release") ? 60 : 12), 3))
       decide(random(2) === 0);
       await topic.compact();
       const latest = new Map(sorted().map(([offset, { key }]) => [key, offset]));
-      const marksBefore = random(2) * end;
-      for (const before of [0, marksBefore])
-        topic.apply({ kind: "compact", endOffset: end, cleanOffset: end, marksBefore: before });
+      const removedTombstonesEnd = random(2) * end;
+      for (const before of [0, removedTombstonesEnd])
+        topic.apply({
+          kind: "compact",
+          endOffset: end,
+          cleanOffset: end,
+          removedTombstonesEnd: before,
+        });
       await clean(topic.replica, host());
       for (const [offset, { key, isTombstone }] of committed)
-        if (key !== "" && (latest.get(key) !== offset || (isTombstone && offset < marksBefore)))
+        if (
+          key !== "" &&
+          (latest.get(key) !== offset || (isTombstone && offset < removedTombstonesEnd))
+        )
           committed.delete(offset);
     };
 

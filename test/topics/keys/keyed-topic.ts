@@ -149,7 +149,7 @@ export class KeyedTopic implements RecordSource {
   /** Leaves the last record of each key. */
   async compact(): Promise<void> {
     const { nextOffset: endOffset } = this.status();
-    this.apply({ kind: "compact", endOffset, cleanOffset: 0, marksBefore: 0 });
+    this.apply({ kind: "compact", endOffset, cleanOffset: 0, removedTombstonesEnd: 0 });
     await clean(
       this.replica,
       plainHost(this.#fs, async () => void (await this.save())),

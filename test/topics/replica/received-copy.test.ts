@@ -26,7 +26,7 @@ function makeHistory(): History {
     fencingToken: undefined,
   });
   for (let count = 0; count < 6; count += 1) history.append([{ key: "seat", value: `${count}` }]);
-  history.add({ kind: "compact", endOffset: 6, cleanOffset: 0, marksBefore: 0 });
+  history.add({ kind: "compact", endOffset: 6, cleanOffset: 0, removedTombstonesEnd: 0 });
   return history;
 }
 

@@ -88,7 +88,7 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
       settings: { leaseMs: 9 },
     },
   },
-  compact: { kind: "compact", endOffset: 2, cleanOffset: 0, marksBefore: 0 },
+  compact: { kind: "compact", endOffset: 2, cleanOffset: 0, removedTombstonesEnd: 0 },
   restore: { kind: "restore", source: "c/1", block: BLOCK },
   "restore-sparse": { kind: "restore-sparse", source: "c/1", block: BLOCK },
   "register-schedule": {

@@ -283,10 +283,12 @@ function applyLine(state: PartitionState, line: string): string {
   function commandFrom(): PartitionCommand {
     if (kind === "clock") return { kind, clockUs };
     if (kind === "compact") {
-      const [endOffset = 0, cleanOffset = 0, marksBefore = 0] = ["end", "clean", "marks"].map(
-        numberOf,
-      );
-      return { kind, clockUs, endOffset, cleanOffset, marksBefore };
+      const [endOffset = 0, cleanOffset = 0, removedTombstonesEnd = 0] = [
+        "end",
+        "clean",
+        "marks",
+      ].map(numberOf);
+      return { kind, clockUs, endOffset, cleanOffset, removedTombstonesEnd };
     }
     if (kind === "open") return { kind, clockUs, producerId: values.get("id") ?? "" };
     if (kind === "trim") return { kind, clockUs, beforeOffset: numberOf("before") ?? 0 };

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader } from "../../../src/base/bytes.ts";
-import { nextErasedEnd } from "../../../src/topics/erasure/aborted-eraser.ts";
+import { nextAbortedErasedEnd } from "../../../src/topics/erasure/aborted-eraser.ts";
 import { PartitionState } from "../../../src/topics/state/partition-state.ts";
 import { ExactRanges } from "../../../src/topics/transactions/ranges.ts";
 import { commitOf, enlistment, Machine } from "../transactions/machine.ts";
@@ -56,13 +56,13 @@ test("a commit whose settlement is refused decides nothing", () => {
 test("an erasure is due only with too many ranges, and never passes an open transaction", () => {
   const machine = withAbortedRecord();
   assert.deepEqual(
-    [1, 0].map((rangesMax) => nextErasedEnd(machine.state, rangesMax)),
+    [1, 0].map((rangesMax) => nextAbortedErasedEnd(machine.state, rangesMax)),
     [undefined, 1],
   );
   assert.equal(machine.run({ kind: "erase-aborted", endOffset: 3 }), "OFFSET_OUT_OF_RANGE");
   assert.equal(machine.run({ kind: "erase-aborted", endOffset: 2 }), "ok");
   assert.equal(machine.state.conflictWindowStart, 2);
-  assert.equal(nextErasedEnd(machine.state, 0), undefined);
+  assert.equal(nextAbortedErasedEnd(machine.state, 0), undefined);
 });
 
 test("aborted records stay hidden until they have been erased", () => {

@@ -249,7 +249,7 @@ function describe({ server, node, entry, raft, machine, checkpointer }: PlacedRe
     `applied ${raft.appliedIndex}`,
     checkpointer.isInstalling && "copying",
     machine.isCompacting && "compacting",
-    machine.eraser.isDue && "erasing",
+    machine.abortedEraser.isDue && "erasing",
     machine.keyEraser.isDue && "erasing keys",
   ];
   return `${server.name} (${replicaId}): ${facts.filter((fact) => fact !== false).join(", ")}`;

@@ -4,7 +4,7 @@ import { ERASE_AUTO, ERASE_OFF, ERASE_ON } from "../../../../src/base/setting-de
 import { isTrimHeld } from "../../../../src/cluster/maintenance/trim-hold.ts";
 import { nextEnd } from "../../../../src/topics/cleanup/compaction-plan.ts";
 import { type GroupSettings, ORDER_TOTAL } from "../../../../src/topics/definitions/settings.ts";
-import { nextErasedEnd } from "../../../../src/topics/erasure/aborted-eraser.ts";
+import { nextAbortedErasedEnd } from "../../../../src/topics/erasure/aborted-eraser.ts";
 import {
   type GroupCommand,
   OUTCOME_DEAD_LETTER,
@@ -352,9 +352,9 @@ function eraseKeysExcept(turn: Turn): Promise<void> | undefined {
 
 /** As the leader plans it, but without waiting for thousands of aborted ranges. */
 function eraseAborted(turn: Turn): Promise<unknown> | undefined {
-  const { erasedEnd, forgottenEnd } = turn.state.transactions;
-  const endOffset = nextErasedEnd(turn.state, 0);
-  if (endOffset === undefined || erasedEnd !== forgottenEnd) return undefined;
+  const { abortedErasedEnd, forgottenEnd } = turn.state.transactions;
+  const endOffset = nextAbortedErasedEnd(turn.state, 0);
+  if (endOffset === undefined || abortedErasedEnd !== forgottenEnd) return undefined;
   return turn.proposeToTransaction({ kind: "erase-aborted", endOffset });
 }
 

@@ -41,9 +41,9 @@ export class Ending {
       const { appliedIndex } = leader.raft;
       const isQuiet = () =>
         replicas.every(
-          ({ raft, machine: { compactor, eraser, keyEraser } }) =>
+          ({ raft, machine: { compactor, abortedEraser, keyEraser } }) =>
             raft.appliedIndex === appliedIndex &&
-            ![compactor, eraser, keyEraser].some(({ isDue }) => isDue),
+            ![compactor, abortedEraser, keyEraser].some(({ isDue }) => isDue),
         );
       if (!isQuiet()) return false;
       const repairCount = () => replicas.reduce((sum, { node }) => sum + node.work.damage.found, 0);

@@ -40,7 +40,7 @@ const UTF8 = new TextDecoder();
 /** All records that a topic has ever had. They come from its entries and their outcomes, never from a replica's files. */
 export class History {
   #compaction = NOT_COMPACTED;
-  #erasedEnd = 0;
+  #abortedErasedEnd = 0;
   #hasErasedKeys = false;
   #keyErasure = NO_KEY_ERASURE;
   #left = NO_TOMBSTONE_REMOVAL.removed;
@@ -126,14 +126,17 @@ export class History {
   }
 
   /** Whether a compaction or an erasure that has been decided removes the record. */
-  isRemoved(record: KnownRecord, { endOffset, marksBefore } = this.#compaction): boolean {
+  isRemoved(record: KnownRecord, { endOffset, removedTombstonesEnd } = this.#compaction): boolean {
     const { offset, key, isTombstone, fate } = record;
     if (this.isErased(record) || this.hasLeft(record)) return true;
-    if (fate === "aborted") return offset < Math.max(endOffset, this.#erasedEnd);
+    if (fate === "aborted") return offset < Math.max(endOffset, this.#abortedErasedEnd);
     if (key === undefined) return false;
     const supersedes = (later: KnownRecord) =>
       later.offset > offset && later.offset < endOffset && later.fate === "committed";
-    return (isTombstone && offset < marksBefore) || (this.#byKey.get(key) ?? []).some(supersedes);
+    return (
+      (isTombstone && offset < removedTombstonesEnd) ||
+      (this.#byKey.get(key) ?? []).some(supersedes)
+    );
   }
 
   /** Whether a replica keeps this superseded tombstone if the topic erased keys when the replica compacted it. */
@@ -142,7 +145,9 @@ export class History {
     if (!this.#hasErasedKeys || record?.isTombstone !== true || record.fate !== "committed")
       return false;
     return (
-      offset >= this.#compaction.marksBefore && !this.isErased(record) && !this.hasLeft(record)
+      offset >= this.#compaction.removedTombstonesEnd &&
+      !this.isErased(record) &&
+      !this.hasLeft(record)
     );
   }
 
@@ -160,15 +165,16 @@ export class History {
    * cancellation or a new time then stays, and no reader or group gets it. Another copy stays until the next erasure.
    * Conversely, a replica that is late also erases a cancellation or a new time whose original a later compaction has removed.
    */
-  isLeftover(offset: number, state: Pick<PartitionState, "startOffset" | "erasure">): boolean {
+  isLeftover(offset: number, state: Pick<PartitionState, "startOffset" | "orphanErasure">): boolean {
     const body = this.at(offset)?.body;
     const copy = { originalOffset: 0, start: 0 };
     if (body === undefined || !findCopy(body, 0, body.length, copy)) return false;
     const isChange = copy.start === body.length;
     if (copy.originalOffset < state.startOffset)
-      return isChange || copy.originalOffset >= state.erasure.startOffset;
+      return isChange || copy.originalOffset >= state.orphanErasure.startOffset;
     const original = this.at(copy.originalOffset);
-    if (!isChange || original === undefined || offset >= state.erasure.endOffset) return false;
+    if (!isChange || original === undefined || offset >= state.orphanErasure.endOffset)
+      return false;
     return this.isRemoved(original) && !this.isRemoved(original, this.#erasure.compaction);
   }
 
@@ -210,7 +216,7 @@ export class History {
 
   #follow({
     compaction,
-    erasure: { id },
+    orphanErasure: { id },
     keyErasure,
     deletionsEnd,
     settings,
@@ -220,7 +226,7 @@ export class History {
     this.#hasErasedKeys ||= erasesKeys({ settings, deletionsEnd }) || keyErasure.endOffset > 0;
     this.#compaction = compaction;
     if (id !== this.#erasure.id) this.#erasure = { id, compaction };
-    this.#erasedEnd = transactions.erasedEnd;
+    this.#abortedErasedEnd = transactions.abortedErasedEnd;
     this.#keyErasure = keyErasure;
     this.#left = tombstoneRemoval.removed;
     for (const { record, key } of this.#open) {
