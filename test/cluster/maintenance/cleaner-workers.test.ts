@@ -70,6 +70,7 @@ test("a small erasure begins at once, also in a topic that no free worker may sc
   const { cluster, replicaOf, append, erase, isStored } = await start(t, ["a"], settings);
   const done = Promise.withResolvers<undefined>();
   for (const topic of ["one", "two", "orders"]) await cluster.create(topic, ERASING);
+  await cluster.clock.advance(1_000);
   for (const topic of ["one", "two"]) {
     t.mock.method(replicaOf(topic).machine.keyEraser, "begin", () => done.promise);
     await erase(topic, "bob");
@@ -99,7 +100,7 @@ test("a nearly full disk frees the segments whose records are erased", async (t)
 
 test("a postponed compaction reports the space that it has compared", async (t) => {
   const { cluster, replicaOf, append } = await start(t, ["a"]);
-  await cluster.create("files", { compaction: 1 });
+  await cluster.create("files", { compaction: 1, conflictWindowRecords: 1 });
   for (const key of ["ann", "ann", "bob", "cy"]) await append("files", key, "-".repeat(100 * KIB));
   const { machine, handle } = replicaOf("files");
   const { fs } = cluster.server("a");

@@ -11,6 +11,8 @@ import { RemovingHistory, recordsInFiles } from "./removing-history.ts";
 
 const SMALL = { segmentBytesMax: 4 * KIB, segmentRecordsMax: 1_000 };
 
+const COMPACTED = { compaction: 1, conflictWindowRecords: 1 };
+
 function erasingHistory(): History {
   const history = new History();
   history.add({ kind: "settings", changes: { eraseDeletedKeys: ERASE_ON }, cleared: [] });
@@ -34,7 +36,7 @@ const keysOf = (count: number) => Array.from({ length: count }, (_, at) => `key 
 
 test("a segment is rewritten once for compaction and for more deleted keys than fit into memory", async (t) => {
   const history = erasingHistory();
-  history.add({ kind: "settings", changes: { compaction: 1 }, cleared: [] });
+  history.add({ kind: "settings", changes: COMPACTED, cleared: [] });
   const keys = keysOf(400);
   for (const key of keys) history.append([key, "counter"].map((key) => ({ key, value: "value" })));
   const endOffset = history.state.nextOffset;
@@ -103,7 +105,7 @@ test("without room for a rewrite, records are erased in place, and their space i
 
 test("a compaction that has no room does not hold up an erasure", async () => {
   const history = erasingHistory();
-  history.add({ kind: "settings", changes: { compaction: 1 }, cleared: [] });
+  history.add({ kind: "settings", changes: COMPACTED, cleared: [] });
   for (const key of [...keysOf(100), "key 1", "key 2"]) history.append([{ key, value: "value" }]);
   history.add({ kind: "compact", endOffset: 101, cleanOffset: 0, removedTombstonesEnd: 0 });
   erase(history, ["key 0"]);

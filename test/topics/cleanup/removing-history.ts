@@ -23,7 +23,8 @@ export class RemovingHistory extends History {
     this.#random = random;
     const some = () => random() < 0.5;
     this.#uses = { compaction: some(), trims: some(), delays: some(), large: some() };
-    const changes = { eraseDeletedKeys: ERASE_ON, compaction: Number(this.#uses.compaction) };
+    const compaction = Number(this.#uses.compaction);
+    const changes = { eraseDeletedKeys: ERASE_ON, compaction, conflictWindowRecords: 1 };
     this.add({ kind: "settings", changes, cleared: [] });
   }
 
