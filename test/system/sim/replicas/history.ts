@@ -165,7 +165,10 @@ export class History {
    * cancellation or a new time then stays, and no reader or group gets it. Another copy stays until the next erasure.
    * Conversely, a replica that is late also erases a cancellation or a new time whose original a later compaction has removed.
    */
-  isLeftover(offset: number, state: Pick<PartitionState, "startOffset" | "orphanErasure">): boolean {
+  isLeftover(
+    offset: number,
+    state: Pick<PartitionState, "startOffset" | "orphanErasure">,
+  ): boolean {
     const body = this.at(offset)?.body;
     const copy = { originalOffset: 0, start: 0 };
     if (body === undefined || !findCopy(body, 0, body.length, copy)) return false;
