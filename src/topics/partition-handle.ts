@@ -646,7 +646,8 @@ export class PartitionHandle implements Partition {
   ): Promise<Acknowledgement> {
     return this.#holdUntil(
       this.#replica.conflicts.read(since),
-      () => this.produce(batch, options),
+      // The wait for overdue keys searches the index, which could evict these keys again.
+      () => this.#producePassed(batch, options),
       (error) => {
         if (!hasReason(error, "STORE_CORRUPT")) throw error;
         return this.#produceExpired(batch, since, options);

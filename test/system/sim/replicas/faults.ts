@@ -40,6 +40,8 @@ const REWRITTEN = /\d\.\d+\.(log|idx)$/;
 /** Stands for a path at the step in which a piece of a copy arrives. */
 const PIECE = "a piece";
 
+const INSTANT_STEPS_MAX = 20_000;
+
 const ROUND_COUNT = 4;
 /** A round continues after this time, although the cluster has made no progress. */
 const ROUND_MS_MAX = 1_500;
@@ -80,6 +82,7 @@ export class Faults {
   /** Some seeds mostly stop a server during its copies. The others mostly change the leader, which ends a copy too early for that. */
   readonly #prefersRestarts: boolean;
   readonly #abandonsCopies: boolean;
+  #instant = { atMs: 0, stepCount: 0 };
   #isActive = false;
   /** No further fault is injected, so that a copy can finish. */
   #isPaused = false;
@@ -101,6 +104,7 @@ export class Faults {
       server.life?.fs.onStep((_step, operation, path) => {
         if (operation === "rename" && path.endsWith(CHECKPOINT_PENDING_NAME))
           this.#interruptAdoption(server);
+        this.#checkSpinning(server, path);
         const isOfRedo = path.endsWith(`/${REDO_NAME}`);
         if (isOfRedo && operation === "write") this.#overwriting.add(server);
         this.#step(server, path);
@@ -338,6 +342,16 @@ export class Faults {
     );
     this.#cluster.count(`fault: ${name}`);
     inject(server);
+  }
+
+  /** A loop that never waits for the clock would otherwise hang the whole run. */
+  #checkSpinning(server: Machine, path: string): void {
+    const atMs = this.#cluster.clock.monotonicMs();
+    if (atMs !== this.#instant.atMs) this.#instant = { atMs, stepCount: 0 };
+    this.#instant.stepCount += 1;
+    if (this.#instant.stepCount % INSTANT_STEPS_MAX > 0) return;
+    this.#cluster.violations.report(`${new Error(`${server.name} spins at ${path}`).stack}`);
+    queueMicrotask(() => server.crash());
   }
 
   #arm(activity: Activity): void {
