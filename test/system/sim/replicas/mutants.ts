@@ -65,6 +65,11 @@ export const REPLICA_MUTANTS: Readonly<Record<string, Mutant>> = {
     focus: "erasures",
     edits: [[ERASER, "deleted.get(bytes, key) > after", "deleted.get(bytes, key) > 0"]],
   },
+  "does not complete an interrupted overwrite": {
+    violation: /corrupt|has not removed|differ at/i,
+    focus: "erasures",
+    edits: [["src/storage/recovery.ts", "if (files.hasRedo) await finishRedo(fs, dir);", ""]],
+  },
   "keeps the erased records of its open segment": {
     violation: /which is (erased|hidden)|has not removed|differ at/,
     focus: "erasures",
