@@ -15,6 +15,7 @@ export const CLOCK_JUMPS: Feature = {
       if (isAlone && (world.healthySinceUs > world.nowUs || !machines.every(isRunning))) return;
       const { name, wall } = world.pick(machines);
       wall.offsetUs = world.pick(JUMPS_MS) * 1_000;
+      wall.wasWrong = true;
       world.trace(`the clock of ${name} is ${wall.offsetUs} us ahead`);
       const corrected = world.sleep(500, 4_000).then(() => {
         wall.offsetUs = 0;
