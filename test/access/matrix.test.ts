@@ -23,7 +23,7 @@ import { createGroup, NO_GROUP } from "./matrix/kafka-groups.ts";
 import { answerOf, faultsOfRefusal, KafkaMatrix } from "./matrix/kafka-matrix.ts";
 import { beginTransaction } from "./matrix/kafka-transactions.ts";
 import { Matrix } from "./matrix/matrix.ts";
-import { NAME_PREFIX, PARTITION } from "./matrix/requests.ts";
+import { KEY, NAME_PREFIX, PARTITION } from "./matrix/requests.ts";
 
 // The access matrix: every entrance × credential × encoding × direct or forwarded, on real servers. The entrances come
 // from the generated descriptors and the server's routes. matrix/README.md says how a new one joins.
@@ -153,6 +153,21 @@ test("only a ttl of one's own needs delete, and only manage sets key-ttl", async
     ttls.toSorted((left, right) => left - right),
     [60, 60, 3_600, 3_600],
   );
+});
+
+test("delete on a key is enough to await its erasure, but not to hurry that of others", async () => {
+  const { cluster } = matrix;
+  const { name: topic } = await matrix.newScene();
+  const secret = await cluster.createToken("eraser", [{ may: ["delete"], topic, key: KEY }]);
+  for (const server of [0, 1]) {
+    const log = cluster.client(LogService, secret, server);
+    const request = { topic, erase: true };
+    await failsWith(log.deleteKeys({ ...request, keyPrefix: Buffer.from(KEY) }), "ACCESS_DENIED");
+    const topics = cluster.client(TopicService, secret, server);
+    await failsWith(topics.eraseDeletedKeys({ topic }), "ACCESS_DENIED");
+    const { keyCount } = await log.deleteKeys({ ...request, key: Buffer.from(KEY) });
+    assert.equal(keyCount, server === 0 ? 1n : 0n);
+  }
 });
 
 test("a cut shows nothing of the topics that its caller may not consume", async () => {
