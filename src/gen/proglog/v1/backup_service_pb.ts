@@ -368,7 +368,7 @@ export type ReadBlockResponse = Message<"proglog.v1.ReadBlockResponse"> & {
 
   /**
    * Offset up to which the responding replica was compacted, or 0 if it was still removing
-   * records.
+   * records. If the topic was never compacted, it says how far the replica has removed tombstones.
    *
    * @generated from field: optional uint64 clean_offset = 4;
    */

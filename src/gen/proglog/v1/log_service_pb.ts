@@ -1521,8 +1521,8 @@ export type DeleteKeysRequest = Message<"proglog.v1.DeleteKeysRequest"> & {
   keyPrefix: Uint8Array;
 
   /**
-   * Also erases the records now, and waits until no replica has them in any file, as
-   * TopicService.EraseDeletedKeys does. It needs `delete` on the whole topic.
+   * Waits until no replica has the records of these keys in any file. It slows appends for a
+   * while, so omit it for routine deletions.
    *
    * @generated from field: bool erase = 4;
    */
@@ -1825,7 +1825,8 @@ export const LogService: GenService<{
    * DeleteKeys appends a tombstone for a key, or for each key with a prefix, in every partition
    * that has it. That includes keys that a list omits although they have data: HTTP streams without
    * records, keys of which only jobs remain, and keys whose last tombstone has not erased them.
-   * It needs the `delete` permission on the keys.
+   * It needs the `delete` permission on the keys. The erasure of their records begins within
+   * seconds. Other deleted keys keep their deadline.
    *
    * It then cancels the unfinished jobs that precede a tombstone of their key, in all consumer
    * groups, as CancelJob with `include_running` does. It never cancels a tombstone.

@@ -90,7 +90,8 @@ export type Record = Message<"proglog.v1.Record"> & {
    * Marks the record as a tombstone for `key`. ListKeys then omits the key, and its earlier
    * records are erased: see `erases` and `TopicSettings.erase_deleted_keys`. The tombstone
    * itself is removed `deletion_retention` after that. The server gives this field no meaning
-   * on records without a key. Appending a tombstone needs the `delete` permission.
+   * on records without a key. Appending a tombstone needs the `delete` permission, and it cannot
+   * be delayed.
    *
    * @generated from field: bool deletion = 5;
    */
@@ -98,10 +99,10 @@ export type Record = Message<"proglog.v1.Record"> & {
 
   /**
    * Whether a tombstone erases the earlier records of its key, in a topic that does not set
-   * `erase_deleted_keys`. Omit it to delete a key: such a topic then stores true, or false for a
-   * delayed tombstone and for the null value of a Kafka producer. A tombstone that is appended
-   * with the field, even with true, is a copy, and is stored with false. A stored tombstone
-   * without the field erases nothing there, so set it to false when you copy one.
+   * `erase_deleted_keys`. Omit it to delete a key: such a topic then stores true, or false for the
+   * null value of a Kafka producer. A tombstone that is appended with the field, even with true,
+   * is a copy, and is stored with false. A stored tombstone without the field erases nothing
+   * there, so set it to false when you copy one.
    *
    * @generated from field: optional bool erases = 1700;
    */

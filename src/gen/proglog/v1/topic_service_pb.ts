@@ -433,8 +433,8 @@ export const TopicStatusSchema: GenMessage<TopicStatus> = /*@__PURE__*/
  */
 export type KeyErasureStatus = Message<"proglog.v1.KeyErasureStatus"> & {
   /**
-   * Tombstones below this offset have taken effect, unless they were postponed for a job: no
-   * reader gets the records that they erase.
+   * Tombstones below this offset have taken effect, unless they count as waiting: no reader gets
+   * the records that they erase.
    *
    * @generated from field: uint64 erased_offset = 1;
    */
