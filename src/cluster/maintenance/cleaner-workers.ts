@@ -120,9 +120,12 @@ export class CleanerWorkers {
       // A small erasure waits neither for a compaction nor for one of the workers that scan large topics.
       const isQuick = (!mayScan || machine.isCompacting) && (await cleaner.pass(host, true));
       if (!(mayScan && (await cleaner.pass(host))) && !isQuick) return false;
-      this.#failures.ids.delete(entry.id);
-      this.#overdue.advanced("compact", entry.id);
       const { cleanOffset } = compactor.done;
+      // Frequent erasures must not hide a compaction that is stuck.
+      if (!machine.isCompacting || cleanOffset > before.cleanOffset) {
+        this.#failures.ids.delete(entry.id);
+        this.#overdue.advanced("compact", entry.id);
+      }
       this.#node.logger.debug("Compacted a topic", {
         topic: entry.name,
         cleanOffset,

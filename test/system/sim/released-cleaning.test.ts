@@ -39,6 +39,7 @@ type ReleasedErasers = Record<
 test("the cleaner leaves the same records in the files as version 0.22.0", async (t) => {
   const released = await loadMirror();
   let removedCount = 0;
+  const used = new Set<string>();
   for (const seed of SEEDS) {
     const random = makeRandom(seed);
     const limits = { segmentBytesMax: seed % 3 === 0 ? 40_000 : 2_000, segmentRecordsMax: 1_000 };
@@ -72,9 +73,12 @@ test("the cleaner leaves the same records in the files as version 0.22.0", async
         assert.equal(mirror.replica.cleaner.isDue, false, where);
       }
     }
-    const { nextOffset, startOffset } = history.state;
+    const { compaction, nextOffset, orphanErasure, startOffset, transactions } = history.state;
+    if (compaction.removedTombstonesEnd > 0) used.add("tombstones");
+    if (orphanErasure.id > 0) used.add("orphans");
+    if (transactions.abortedErasedEnd > 0) used.add("aborted records");
     removedCount += nextOffset - startOffset - (await recordsInFiles(old, startOffset)).length;
   }
-  assert.ok(removedCount >= 20 * (SEEDS.length - 1));
+  if (SEEDS.length > 1) assert.ok(used.size === 3 && removedCount > 20 * SEEDS.length);
   t.diagnostic(`${removedCount} records were removed`);
 });

@@ -38,7 +38,8 @@ export class RemovingHistory extends History {
       else this.append(this.#records(), this.#below(6) === 0);
     }
     const { state } = this;
-    const between = (first: number, end: number) => first + this.#below(end - first + 1);
+    const between = (first: number, end: number) =>
+      this.#below(2) === 0 ? Math.max(first, end) : first + this.#below(end - first + 1);
     if (this.#below(3) > 0)
       this.add({ kind: "erase-keys", endOffset: between(state.startOffset, state.nextOffset) });
     if (this.#uses.compaction && this.#below(3) > 0) {
@@ -49,7 +50,7 @@ export class RemovingHistory extends History {
         kind: "compact",
         endOffset,
         cleanOffset: last,
-        removedTombstonesEnd: between(0, last),
+        removedTombstonesEnd: between(0, state.compaction.cleanOffset),
       });
       if (this.#below(2) === 0) this.add({ kind: "erase-copies", endOffset, kept: [] });
     }
