@@ -30,7 +30,7 @@ async function start(t: TestContext, names: readonly string[], settings: object 
     await append(topic, key);
     const { machine, raft } = replicaOf(topic, (await cluster.leads(topic)).name);
     await cluster.run(
-      raft.propose({ kind: "erase-keys", endOffset: machine.state.nextOffset }, {}),
+      raft.propose({ kind: "erase-keys", endOffset: machine.state.nextOffset }, { bytes: 0 }),
     );
   };
   const isStored = (topic: string, text: string, name = "a") => {
@@ -100,7 +100,7 @@ test("a nearly full disk frees the segments whose records are erased", async (t)
 
 test("a postponed compaction reports the space that it has compared", async (t) => {
   const { cluster, replicaOf, append } = await start(t, ["a"]);
-  await cluster.create("files", { compaction: 1, conflictWindowRecords: 1 });
+  await cluster.create("files", { compaction: 1, conflictWindowRecords: 1, maxSegmentBytes: MIB });
   for (const key of ["ann", "ann", "bob", "cy"]) await append("files", key, "-".repeat(100 * KIB));
   const { machine, handle } = replicaOf("files");
   const { fs } = cluster.server("a");

@@ -41,9 +41,9 @@ export class Ending {
       const { appliedIndex } = leader.raft;
       const isQuiet = () =>
         replicas.every(
-          ({ raft, machine: { compactor, abortedEraser, keyEraser } }) =>
+          ({ raft, machine: { abortedEraser, isCompacting, keyEraser } }) =>
             raft.appliedIndex === appliedIndex &&
-            ![compactor, abortedEraser, keyEraser].some(({ isDue }) => isDue),
+            !(isCompacting || abortedEraser.isDue || keyEraser.isDue),
         );
       if (!isQuiet()) return false;
       const repairCount = () => replicas.reduce((sum, { node }) => sum + node.work.damage.found, 0);
