@@ -42,8 +42,8 @@ type Generator = readonly [weight: number, generate: (turn: Turn) => unknown];
 /** `restore.ts` proposes these in their order. */
 const RESTORE: Generator = [0, () => {}];
 
-function shortenTombstoneRetention({ leader }: Turn) {
-  return leader.handle.update({ deletionRetentionMs: 0, removesTombstones: "" }, []);
+function shortenTombstoneRetention({ isCurrent, leader }: Turn) {
+  return isCurrent && leader.handle.update({ deletionRetentionMs: 0, removesTombstones: "" }, []);
 }
 
 const NEVER = new AbortController().signal;
