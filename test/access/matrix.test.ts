@@ -157,7 +157,9 @@ test("only a ttl of one's own needs delete, and only manage sets key-ttl", async
 
 test("delete on a key is enough to await its erasure, but not to hurry that of others", async () => {
   const { cluster } = matrix;
-  const { name: topic } = await matrix.newScene();
+  const topic = "erasing";
+  await cluster.admin(TopicService).createTopic({ topic });
+  await cluster.admin(LogService).produce({ topic, records: [{ key: Buffer.from(KEY) }] });
   const secret = await cluster.createToken("eraser", [{ may: ["delete"], topic, key: KEY }]);
   for (const server of [0, 1]) {
     const log = cluster.client(LogService, secret, server);
