@@ -62,8 +62,8 @@ export class DeadlineWalk implements Evictable {
   /** Where the running search has begun. */
   #searchingUs = NEVER;
   #crowdedUntilMs = 0;
-  /** The first second of the keys that the running search has had to leave. */
-  #leftUs = NEVER;
+  /** The running search has left a key that stays beyond its deadline, so a repetition would find the same. */
+  #hasLeftOverdue = false;
   #restsUntilMs = 0;
   /** Whether it has passed deadlines since it has last said so. */
   #hasAdvanced = false;
@@ -150,7 +150,8 @@ export class DeadlineWalk implements Evictable {
     const [nextUs, late] = [this.#nextUs, this.#late];
     const before = replica.state.nextOffset;
     this.#searchingUs = this.knownUntilUs;
-    [this.#nextUs, this.#late, this.#horizonUs, this.#leftUs] = [NEVER, NO_SPAN, untilUs, NEVER];
+    [this.#nextUs, this.#late, this.#horizonUs] = [NEVER, NO_SPAN, untilUs];
+    this.#hasLeftOverdue = false;
     let page: ListedDeadline[] = [];
     const visit = async (found: readonly ListedDeadline[]) => {
       for (const one of found) if (!this.timers.has(one.offset)) page.push(one);
@@ -177,7 +178,7 @@ export class DeadlineWalk implements Evictable {
     } finally {
       this.#searchingUs = NEVER;
     }
-    if (this.#leftUs >= secondOf(clock.wallUs()) - SECOND_US) return;
+    if (!this.#hasLeftOverdue) return;
     this.#restsUntilMs = clock.monotonicMs() + REST_FACTOR * (clock.monotonicMs() - startMs);
   }
 
@@ -186,6 +187,7 @@ export class DeadlineWalk implements Evictable {
     if (page.length === 0) return;
     const { clock, host, replica } = this.#partition;
     const { timers } = this;
+    const startUs = clock.wallUs();
     const endTurn = await host.turns.take(page.length);
     const settle = async () => {
       this.#checkLed();
@@ -206,8 +208,12 @@ export class DeadlineWalk implements Evictable {
       const listed = new KeyRange(bytes.slice(start, end));
       const name = expiring?.key ?? nameOfListed(listed);
       const { deadlineUs: dueUs = listedUs, timeUs = listedUs } = expiring ?? {};
-      if (timers.bytes >= memory.bufferBytesMax) this.#leave(listedUs);
-      else timers.add({ key: listed, offset, listedUs, dueUs, timeUs, name });
+      if (timers.bytes < memory.bufferBytesMax)
+        timers.add({ key: listed, offset, listedUs, dueUs, timeUs, name });
+      else {
+        this.#leave(listedUs);
+        this.#hasLeftOverdue ||= dueUs <= startUs;
+      }
     }
     if (timers.bytes > 0) memory.used(this, timers.bytes);
     else memory.forget(this);
@@ -218,7 +224,6 @@ export class DeadlineWalk implements Evictable {
   /** Keys that are listed from this time on have no timer, so they are searched again. */
   #leave(listedUs: number): void {
     this.#nextUs = Math.min(this.#nextUs, listedUs);
-    this.#leftUs = Math.min(this.#leftUs, listedUs);
     this.#crowdedUntilMs = this.#partition.clock.monotonicMs() + CROWDED_MS;
   }
 
