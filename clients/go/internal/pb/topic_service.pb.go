@@ -682,6 +682,7 @@ type KeyErasureStatus struct {
 	DueTimeUnixUs     *int64                 `protobuf:"varint,4,opt,name=due_time_unix_us,json=dueTimeUnixUs,proto3,oneof" json:"due_time_unix_us,omitempty"`
 	RewritingServers  []string               `protobuf:"bytes,5,rep,name=rewriting_servers,json=rewritingServers,proto3" json:"rewriting_servers,omitempty"`
 	UnfinishedJobs    []*UnfinishedJob       `protobuf:"bytes,6,rep,name=unfinished_jobs,json=unfinishedJobs,proto3" json:"unfinished_jobs,omitempty"`
+	KeepsTombstones   bool                   `protobuf:"varint,7,opt,name=keeps_tombstones,json=keepsTombstones,proto3" json:"keeps_tombstones,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -756,6 +757,13 @@ func (x *KeyErasureStatus) GetUnfinishedJobs() []*UnfinishedJob {
 		return x.UnfinishedJobs
 	}
 	return nil
+}
+
+func (x *KeyErasureStatus) GetKeepsTombstones() bool {
+	if x != nil {
+		return x.KeepsTombstones
+	}
+	return false
 }
 
 type UnfinishedJob struct {
@@ -2442,7 +2450,7 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\x11open_transactions\x18\v \x01(\v2\x1e.proglog_go.TransactionSummaryR\x10openTransactions\x12=\n" +
 	"\vkey_erasure\x18\f \x01(\v2\x1c.proglog_go.KeyErasureStatusR\n" +
 	"keyErasureB\x1b\n" +
-	"\x19_last_append_time_unix_us\"\xf3\x02\n" +
+	"\x19_last_append_time_unix_us\"\x9e\x03\n" +
 	"\x10KeyErasureStatus\x12#\n" +
 	"\rerased_offset\x18\x01 \x01(\x04R\ferasedOffset\x122\n" +
 	"\x12waiting_tombstones\x18\x02 \x01(\rH\x00R\x11waitingTombstones\x88\x01\x01\x12;\n" +
@@ -2450,7 +2458,8 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"waitingFor\x12,\n" +
 	"\x10due_time_unix_us\x18\x04 \x01(\x03H\x01R\rdueTimeUnixUs\x88\x01\x01\x12+\n" +
 	"\x11rewriting_servers\x18\x05 \x03(\tR\x10rewritingServers\x12B\n" +
-	"\x0funfinished_jobs\x18\x06 \x03(\v2\x19.proglog_go.UnfinishedJobR\x0eunfinishedJobsB\x15\n" +
+	"\x0funfinished_jobs\x18\x06 \x03(\v2\x19.proglog_go.UnfinishedJobR\x0eunfinishedJobs\x12)\n" +
+	"\x10keeps_tombstones\x18\a \x01(\bR\x0fkeepsTombstonesB\x15\n" +
 	"\x13_waiting_tombstonesB\x13\n" +
 	"\x11_due_time_unix_us\"<\n" +
 	"\rUnfinishedJob\x12\x14\n" +

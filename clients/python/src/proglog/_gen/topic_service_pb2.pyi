@@ -153,20 +153,22 @@ class TopicStatus(_message.Message):
     def __init__(self, first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., last_append_time_unix_us: _Optional[int] = ..., leader: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ..., compaction: _Optional[_Union[CompactionStatus, _Mapping]] = ..., deduplication: _Optional[_Union[DeduplicationStatus, _Mapping]] = ..., has_archived_name: _Optional[bool] = ..., archive_verification: _Optional[_Union[ArchiveVerification, _Mapping]] = ..., open_transactions: _Optional[_Union[TransactionSummary, _Mapping]] = ..., key_erasure: _Optional[_Union[KeyErasureStatus, _Mapping]] = ...) -> None: ...
 
 class KeyErasureStatus(_message.Message):
-    __slots__ = ("erased_offset", "waiting_tombstones", "waiting_for", "due_time_unix_us", "rewriting_servers", "unfinished_jobs")
+    __slots__ = ("erased_offset", "waiting_tombstones", "waiting_for", "due_time_unix_us", "rewriting_servers", "unfinished_jobs", "keeps_tombstones")
     ERASED_OFFSET_FIELD_NUMBER: _ClassVar[int]
     WAITING_TOMBSTONES_FIELD_NUMBER: _ClassVar[int]
     WAITING_FOR_FIELD_NUMBER: _ClassVar[int]
     DUE_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
     REWRITING_SERVERS_FIELD_NUMBER: _ClassVar[int]
     UNFINISHED_JOBS_FIELD_NUMBER: _ClassVar[int]
+    KEEPS_TOMBSTONES_FIELD_NUMBER: _ClassVar[int]
     erased_offset: int
     waiting_tombstones: int
     waiting_for: KeyErasureWait
     due_time_unix_us: int
     rewriting_servers: _containers.RepeatedScalarFieldContainer[str]
     unfinished_jobs: _containers.RepeatedCompositeFieldContainer[UnfinishedJob]
-    def __init__(self, erased_offset: _Optional[int] = ..., waiting_tombstones: _Optional[int] = ..., waiting_for: _Optional[_Union[KeyErasureWait, str]] = ..., due_time_unix_us: _Optional[int] = ..., rewriting_servers: _Optional[_Iterable[str]] = ..., unfinished_jobs: _Optional[_Iterable[_Union[UnfinishedJob, _Mapping]]] = ...) -> None: ...
+    keeps_tombstones: bool
+    def __init__(self, erased_offset: _Optional[int] = ..., waiting_tombstones: _Optional[int] = ..., waiting_for: _Optional[_Union[KeyErasureWait, str]] = ..., due_time_unix_us: _Optional[int] = ..., rewriting_servers: _Optional[_Iterable[str]] = ..., unfinished_jobs: _Optional[_Iterable[_Union[UnfinishedJob, _Mapping]]] = ..., keeps_tombstones: _Optional[bool] = ...) -> None: ...
 
 class UnfinishedJob(_message.Message):
     __slots__ = ("group", "job_id")

@@ -1023,7 +1023,8 @@ pub mod log_service_client {
         /// DeleteKeys appends a tombstone for a key, or for each key with a prefix, in every partition
         /// that has it. That includes keys that a list omits although they have data: HTTP streams without
         /// records, keys of which only jobs remain, and keys whose last tombstone has not erased them.
-        /// It needs the `delete` permission on the keys.
+        /// It needs the `delete` permission on the keys. The erasure of their records begins within
+        /// seconds. Other deleted keys keep their deadline.
         ///
         /// It then cancels the unfinished jobs that precede a tombstone of their key, in all consumer
         /// groups, as CancelJob with `include_running` does. It never cancels a tombstone.
@@ -1182,6 +1183,8 @@ pub struct KeyErasureStatus {
     pub rewriting_servers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "6")]
     pub unfinished_jobs: ::prost::alloc::vec::Vec<UnfinishedJob>,
+    #[prost(bool, tag = "7")]
+    pub keeps_tombstones: bool,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
