@@ -86,6 +86,14 @@ export class DeletionWatch {
 }
 
 /**
+ * Whether a response omits `clean_offset`, though its cursor has it. The libraries of 0.22.0 take that field for the end of a compaction
+ * when they read a key's history. Such a reader needs none, because {@link DeletionWatch.begin} looks at its key.
+ */
+export function omitsCleanOffset({ isPrefix, key, requiresUncompacted }: Selection): boolean {
+  return requiresUncompacted === true && key.length > 0 && !isPrefix;
+}
+
+/**
  * A removed tombstone precedes all remaining records of its key. The reader has therefore passed it if the first of those is at or
  * before `offset`. Nor does it need that tombstone if it gets a later one.
  */

@@ -10,7 +10,7 @@ import type { Operation, TopicRequest } from "../operation.ts";
 import { FROM_REPLICA, withUse } from "../operation.ts";
 import { traceDelivery } from "../tracing.ts";
 import { cutAt, isIdleSince, lastCountOf, recordsMaxOf, waitMsOf } from "./bounds.ts";
-import { DeletionWatch } from "./deletion-watch.ts";
+import { DeletionWatch, omitsCleanOffset } from "./deletion-watch.ts";
 import { LiveList } from "./live-list.ts";
 import { longPoll } from "./long-poll.ts";
 import { readNewestFirst } from "./newest-first.ts";
@@ -135,7 +135,10 @@ async function readPage(
       ? cursorAt({ offset: began, cleanOffset: request.cleanOffset || cleanOffset })
       : undefined,
   };
-  return { slice: { ...slice, ...positions }, topicId: topic.info.id, partition, cleanOffset };
+  // A page that ends before the key's first record shows nothing.
+  const given = omitsCleanOffset(request) && (recordCount > 0 || isAtEnd) ? 0 : cleanOffset;
+  const topicId = topic.info.id;
+  return { slice: { ...slice, ...positions }, topicId, partition, cleanOffset: given };
 }
 
 interface ValueRequest extends TopicRequest {

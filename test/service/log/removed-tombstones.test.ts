@@ -14,6 +14,8 @@ const MISSED = "DELETIONS_MISSED";
 interface Page {
   readonly records?: readonly { readonly record: { readonly key: string } }[];
   readonly cursor?: string;
+  readonly cleanOffset?: string;
+  readonly resumeOffset?: string;
   readonly atEnd?: boolean;
 }
 
@@ -90,6 +92,21 @@ test("a reader of one key is refused only if that key may have been deleted", as
   assert.equal(await keysFrom("cy", 3), MISSED);
   await append("cy");
   assert.equal(await keysFrom("cy", 3), "cy", "it gets a later tombstone");
+});
+
+test("a history has no clean offset, which the libraries of 0.22.0 would take for a compaction", async (t) => {
+  const { append, read, wait } = await start(t);
+  await append("ann=1 bob=1 bob=2 ann");
+  await wait();
+  const history = (key: string, offset: unknown) =>
+    read({ key: btoa(key), offset, requireUncompacted: true, maxRecords: 1 });
+  const first = await history("bob", 0);
+  const pages = [first, await history("bob", first.resumeOffset), await history("cy", 0)];
+  assert.deepEqual(
+    pages.map(({ keys, cleanOffset = "0" }) => `${keys} ${cleanOffset}`),
+    ["bob 0", "bob 0", " 0"],
+  );
+  assert.equal((await history("ann", 1)).keys, MISSED);
 });
 
 test("expired HTTP streams leave nothing, and the readers of a live one continue", async (t) => {
