@@ -61,6 +61,8 @@ export class DeadlineWalk implements Evictable {
   #late: Span;
   /** Where the running search has begun. */
   #searchingUs = NEVER;
+  /** Only this replica may have files of 0.22.0, so its first search reads those wherever an earlier leader has stopped. */
+  #isFirst = true;
   #crowdedUntilMs = 0;
   /** The running search has left a key that stays beyond its deadline, so a repetition would find the same. */
   #hasLeftOverdue = false;
@@ -162,15 +164,18 @@ export class DeadlineWalk implements Evictable {
         await this.#expireTimers();
       }
     };
-    const search = async (fromUs: number, from: number) => {
-      const query = { fromUs, untilUs, from: Math.max(from, firstTimedOf(replica.state)), before };
-      const restUs = fromUs < untilUs ? await this.#search.forEach(query, visit) : fromUs;
+    const search = async (fromUs: number, offset: number, isFirst = false) => {
+      const from = Math.max(offset, firstTimedOf(replica.state));
+      const query = { fromUs, untilUs, from, before, isFirst };
+      const isNeeded = fromUs < untilUs || isFirst;
+      const restUs = isNeeded ? await this.#search.forEach(query, visit) : fromUs;
       this.#nextUs = Math.min(this.#nextUs, restUs);
     };
     try {
       if (late.fromUs < nextUs) await search(late.fromUs, late.offset);
-      await search(nextUs, 0);
+      await search(nextUs, 0, this.#isFirst);
       await this.#settle(page);
+      this.#isFirst = false;
     } catch (error) {
       this.#nextUs = Math.min(this.#nextUs, nextUs);
       this.#late = joined(this.#late, late);
@@ -191,7 +196,7 @@ export class DeadlineWalk implements Evictable {
     const endTurn = await host.turns.take(page.length);
     const settle = async () => {
       this.#checkLed();
-      return await this.writer.settle(page, { horizonUs: this.#horizonUs });
+      return await this.writer.settle(page, { horizonUs: this.#horizonUs, isFirst: this.#isFirst });
     };
     const remaining = await settle().finally(endTurn);
     this.#checkLed();

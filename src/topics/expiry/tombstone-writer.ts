@@ -28,6 +28,8 @@ export interface Remaining<C extends Candidate> {
 interface Settling {
   /** If it is set, a stream that lives on until then gets a timer record, which lists its new deadline. */
   readonly horizonUs?: number;
+  /** An existing timer record is appended again, because a key file of 0.22.0 does not list it. */
+  readonly isFirst?: boolean;
   readonly caller?: Abortable | undefined;
 }
 
@@ -80,7 +82,7 @@ export class TombstoneWriter {
     look: LatestDeadlines,
     candidates: readonly C[],
     verdicts: readonly Verdict[],
-    { horizonUs }: Settling,
+    { horizonUs, isFirst }: Settling,
   ) {
     const { clock, hasLevel, host, topicId } = this.#partition;
     const [nowUs, doubt] = [clock.wallUs(), host.doubtOf()];
@@ -125,7 +127,8 @@ export class TombstoneWriter {
       }
     }
     const timers = renewed.map(timerOf);
-    const exist = timers.length === 0 ? [] : await look.exist(timers.map(({ key }) => key));
+    const mayExist = timers.length > 0 && !isFirst;
+    const exist = mayExist ? await look.exist(timers.map(({ key }) => key)) : [];
     records.push(...timers.filter((_, at) => !exist[at]));
     return { records, keys, expired, remaining };
   }

@@ -33,6 +33,8 @@ export interface DeadlineQuery {
   /** The offsets. */
   readonly from: number;
   readonly before: number;
+  /** It also finds the streams that the files of 0.22.0 list without a time, as a search from time 0 does. */
+  readonly isFirst?: boolean;
 }
 
 type Visit = (found: readonly ListedDeadline[]) => Promise<void>;
@@ -74,17 +76,17 @@ export class DeadlineSearch {
 
   /** @returns undefined if the part was dropped */
   async #search(part: Part, query: DeadlineQuery, visit: Visit): Promise<number | undefined> {
-    const { fromUs, untilUs } = query;
+    const { fromUs, isFirst, untilUs } = query;
     if (part instanceof KeyBuffer) {
       // A search would sort it.
       if (secondOf(part.deadlineUsMin) >= untilUs) return part.deadlineUsMin;
-    } else {
+    } else if (!isFirst) {
       const empty = this.#empty.get(part);
       if (empty && empty.fromUs <= fromUs && empty.nextUs >= untilUs) return empty.nextUs;
     }
     let [emptyFromUs, nextUs] = [fromUs, NEVER];
     const isValid = await this.#index.use(part, true, async (keys) => {
-      if (fromUs === 0)
+      if (fromUs === 0 || isFirst)
         await this.#list(keys, OLD_STREAM_TIMERS, query, (lasts) => visit(listedOf(lasts, 1, 0)));
       for (;;) {
         const [next] = await keys.keysAfter(ALL_DEADLINES, deadlinesAt(emptyFromUs, false), 1);

@@ -7,10 +7,11 @@ import { LEVEL_FLOOR } from "../../../src/base/features.ts";
 import { HOUR_MS } from "../../../src/base/units.ts";
 import { SortedBuffer } from "../../../src/storage/sorted-runs/sorted-buffer.ts";
 import { KeyExpiry } from "../../../src/topics/expiry/key-expiry.ts";
-import { addDeadline, SECOND_US } from "../../../src/topics/keys/deadline-format.ts";
+import { addDeadline, SECOND_US, secondOf } from "../../../src/topics/keys/deadline-format.ts";
 import { writerOf } from "../../../src/topics/keys/key-format.ts";
 import { encodeRecords } from "../../../src/topics/records/record.ts";
-import { stateKeyOf } from "../../../src/topics/records/stream-keys.ts";
+import { timerValueOf } from "../../../src/topics/records/stream-expiry.ts";
+import { stateKeyOf, timerKeyOf } from "../../../src/topics/records/stream-keys.ts";
 import { needLevelOfState, refusalOfCommand } from "../../../src/topics/state/levels.ts";
 import { PartitionState } from "../../../src/topics/state/partition-state.ts";
 import { Several } from "../../support/simulated/cluster.ts";
@@ -81,7 +82,9 @@ test("a stream expires if a key file of 0.22.0 lists its state", async (t) => {
   const queue = await Queue.start();
   const { add } = SortedBuffer.prototype;
   const asBefore: typeof add = function (this: SortedBuffer, head, bytes, start, ...rest) {
-    add.call(this, head === 10 ? 6 : head, bytes, head === 10 ? start + 5 : start, ...rest);
+    if (head !== 10) add.call(this, head, bytes, start, ...rest);
+    else if (!textOf(bytes.subarray(start, rest[0])).includes("timer/"))
+      add.call(this, 6, bytes, start + 5, ...rest);
   };
   t.mock.method(SortedBuffer.prototype, "add", asBefore);
   t.mock.method(KeyExpiry.prototype, "advance", () => undefined);
@@ -90,13 +93,18 @@ test("a stream expires if a key file of 0.22.0 lists its state", async (t) => {
     key: stateKeyOf(encodeText(`${ttl}`)),
     value: encodeText(JSON.stringify({ timed: true, ttl, topic: queue.topic.info.id })),
   }));
+  const timer = { key: timerKeyOf(1), value: timerValueOf(queue.clock.wallUs() + 22 * SECOND_US) };
   await queue.topic.produce({
-    records: encodeRecords([...states, { value: new Uint8Array(40_000) }]),
+    records: encodeRecords([...states, timer, { value: new Uint8Array(40_000) }]),
   });
   await queue.clock.advance(2_000);
   machineOf(queue).keys.evict();
   await machineOf(queue).keys.idle();
   t.mock.restoreAll();
+  // Another leader, whose files list the deadlines, has walked up to the present.
+  const { machine, raft } = queue.life.node.work.replicas.find("t");
+  const walked = { beforeUs: secondOf(queue.clock.wallUs()), endOffset: machine.state.nextOffset };
+  await raft.propose({ kind: "walked-deadlines", ...walked }, { bytes: 64 });
   await queue.restart(false);
   const seen = [];
   for (const ms of [3_000, 2_000, 14_000, 2_000]) {
