@@ -107,7 +107,7 @@ for (const layout of LAYOUTS) {
     assert.ok(await overwrite([2, 3, 4, ...rangeOf(24, 36)]));
     const deadBytes = deadBytesOf(log);
     assert.ok(deadBytes > log.diskBytes / 5);
-    assert.deepEqual(await log.diskBytesOf([{ first: 0, end: 48 }]), [log.diskBytes - deadBytes]);
+    assert.deepEqual(await log.diskBytesOf([{ first: 0, end: 48 }]), [log.diskBytes]);
     assert.equal(deadBytesOf(await Log.openAt(optionsOf(fs), await log.sync())), deadBytes);
     const unsaved = await Log.openAt(optionsOf(fs), extent);
     await READERS.scrub(unsaved);
