@@ -12,7 +12,7 @@
  * | `list` | Lists 20 keys before and after `--keys` others under their prefix have expired and left. |
  *
  * The counts are `wchar` and `rchar` of /proc/PID/io, so they include the page cache. Only `appends` includes the
- * journal. The other rows subtract its flushes, and the files that its last purge has created. Prints JSON lines.
+ * journal. The other rows subtract its flushes, and the files that its purges have created. Prints JSON lines.
  * Needs `npm run build`, or another executable in PROGLOG_BIN.
  */
 import { readdirSync, statSync } from "node:fs";
@@ -119,16 +119,22 @@ class Subject {
     const { pid } = this.server;
     await this.settle();
     const journalBytes = await this.#journalBytes();
+    const lastFile = this.#newestJournalFile();
     const [read, written] = [readBytesOf(pid), writtenBytesOf(pid)];
     await work();
     await this.erase();
     await this.settle();
     const [readBytes, allBytes] = [readBytesOf(pid) - read, writtenBytesOf(pid) - written];
     const flushedBytes = (await this.#journalBytes()) - journalBytes;
-    const filledBytes = readdirSync(this.#journalDir)
-      .map((name) => statSync(join(this.#journalDir, name)).size)
-      .reduce((sum, bytes) => sum + bytes, 0);
+    const { sequence, bytes } = this.#newestJournalFile();
+    const filledBytes = (sequence - lastFile.sequence) * bytes;
     return { readBytes, writtenBytes: allBytes - flushedBytes - filledBytes };
+  }
+
+  #newestJournalFile() {
+    const name = readdirSync(this.#journalDir).sort().at(-1) ?? "";
+    const { size } = statSync(join(this.#journalDir, name));
+    return { sequence: Number.parseInt(name, 10), bytes: size };
   }
 
   async #journalBytes(): Promise<number> {
