@@ -199,6 +199,14 @@ export function tombstonesOfKeys(
 
 export const ALL_COPIES = rangeOf(COPIES, EMPTY_BYTES, true);
 
+/** It sorts before {@link ALL_COPIES}. */
+export const BEFORE_COPIES = rangeOf(COPIES, EMPTY_BYTES);
+
+/** The reverse of {@link copiesOf}. */
+export function originalOffsetOf({ bytes, start }: KeyRange): number {
+  return viewOf(bytes).getFloat64(start + 1);
+}
+
 /** A copy has no key. This finds a job by the offset that its producer got. */
 export function copiesOf(originalOffset: number): KeyRange {
   offsetView.setFloat64(0, originalOffset);
