@@ -166,8 +166,7 @@ export class LogReader {
   async diskBytesOf(ranges: readonly OffsetRange[]): Promise<number[]> {
     // The sizes are those at the call, whatever is appended or replaced meanwhile.
     const parts = this.#segments.all().map((segment) => {
-      const { deadBytes, diskBytes, nextOffset } = segment;
-      return { segment, end: nextOffset, bytes: diskBytes - deadBytes };
+      return { segment, end: segment.nextOffset, bytes: segment.diskBytes };
     });
     let [at, passedBytes] = [0, 0];
     const bytesBefore = async (offset: number) => {
@@ -179,12 +178,7 @@ export class LogReader {
         ? await segment.diskBytesBefore(offset)
         : segment.diskBytes - this.#pendingBytesFrom(segment, toOffset(offset));
       if (segment.isOpen) this.#files.touch(segment);
-      // The dead bytes are taken to be spread evenly.
-      return (
-        passedBytes +
-        bytes -
-        Math.round((bytes * segment.deadBytes) / Math.max(1, segment.diskBytes))
-      );
+      return passedBytes + bytes;
     };
     const segments = parts.map(({ segment }) => segment);
     return await leased(segments, async () => {

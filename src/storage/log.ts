@@ -157,7 +157,7 @@ export class Log {
     return this.#segments.bytesFrom(offset);
   }
 
-  /** The bytes of stores and indexes that each range takes, without dead ones. @param ranges rising, without overlaps @throws DRAINING */
+  /** The bytes of stores and indexes that each range takes, dead ones included. @param ranges rising, without overlaps @throws DRAINING */
   async diskBytesOf(ranges: readonly OffsetRange[]): Promise<number[]> {
     this.#refuseClosed();
     return await this.#reader.diskBytesOf(ranges);

@@ -8,15 +8,17 @@
 import { hasReason } from "../../base/errors.ts";
 import { MIB, toOffset } from "../../base/units.ts";
 import { NOT_COMPACTED, type SegmentInfo } from "../../storage/log-types.ts";
+import type { EffectiveSettings } from "../definitions/settings.ts";
 import type { StoredPartition } from "../reading/reader.ts";
 import { ExactRanges, unionOf } from "../transactions/ranges.ts";
 import { type CleanerHost, isTrimmed, Pass, repairing } from "./pass.ts";
+import { segmentBytesOf } from "./retention.ts";
 import type { Rule, Sweep, Visit } from "./rule.ts";
 
 /** So many segments become one even if nothing is removed from them. */
 const JOINED_MIN = 8;
 
-/** An open segment that is closed for a rewrite is joined to its predecessor up to this size. */
+/** Segments that erasures have left small are joined up to this size. */
 const JOINED_BYTES_MAX = MIB;
 
 /** A smaller open segment is always overwritten in place, so that frequent erasures do not close a segment each. */
@@ -25,12 +27,17 @@ const CLOSED_BYTES_MIN = 8 * MIB;
 /** A segment with a smaller uncompressed part is not worth rewriting. */
 const UNCOMPRESSED_PART_MIN = 1 / 16;
 
+/** The dead part from which a segment is rewritten. Near `retentionBytes` it is smaller, because dead bytes displace records. */
+const DEAD_PART_MAX = 1 / 2;
+const DISPLACING_PART_MAX = 1 / 8;
+
 /** The replica whose files are cleaned. */
 interface Owner {
   /** False while the files may not change, since they are ahead of the state. */
   readonly mayReplace: () => boolean;
   /** Whether the feature level allows records to be overwritten in place. */
   mayOverwrite(): boolean;
+  settings(): EffectiveSettings;
   /** The files lack the records at these offsets now. */
   onRemoved(offsets: ExactRanges): void;
 }
@@ -118,22 +125,47 @@ export class Cleaner {
     for (const [sweep, offsets] of found) await sweep.removed?.(offsets);
   }
 
-  /** The oldest closed segment with records at or after `offset` that is to be compressed, or is mostly dead. */
+  /** The oldest closed segment with records at or after `offset` that is to be compressed or joined, or has much dead space. */
   nextToShrink(offset: number): SegmentInfo | undefined {
     const { log, state } = this.#topic;
     if (state.isRestoring || !this.#owner.mayReplace()) return undefined;
     const from = Math.max(offset, state.startOffset);
-    return log.segments().find(({ batches, deadBytes = 0, isOpen, nextOffset, storeBytes }) => {
-      if (isOpen || nextOffset <= from) return false;
-      const uncompressedBytes = batches?.uncompressedBytes ?? storeBytes;
-      const isUncompressed = uncompressedBytes > UNCOMPRESSED_PART_MIN * storeBytes;
-      return 2 * deadBytes > storeBytes || (state.settings.compression === 1 && isUncompressed);
-    });
+    const { retentionBytes } = this.#owner.settings();
+    const isNearLimit = retentionBytes > 0 && log.diskBytes > retentionBytes / 2;
+    const deadPartMax = isNearLimit ? DISPLACING_PART_MAX : DEAD_PART_MAX;
+    return log
+      .segments()
+      .find(({ batches, deadBytes = 0, isOpen, nextOffset, storeBytes }, at, all) => {
+        if (isOpen || nextOffset <= from) return false;
+        if (deadBytes > deadPartMax * storeBytes || this.#remainsFrom(all, at)) return true;
+        const uncompressedBytes = batches?.uncompressedBytes ?? storeBytes;
+        return (
+          state.settings.compression === 1 && uncompressedBytes > UNCOMPRESSED_PART_MIN * storeBytes
+        );
+      });
   }
 
   /** Every rewrite drops what is dead, and compresses if the topic does. This one removes nothing. @throws as {@link pass} */
   shrink(segment: SegmentInfo, host: CleanerHost): Promise<void> {
-    return this.#change(visitOf([segment]), new Pass(this.#topic, host));
+    const all = this.#topic.log.segments();
+    const at = all.findIndex(({ base }) => base === segment.base);
+    const visit = visitOf(this.#remainsFrom(all, at) ?? [segment]);
+    return this.#change({ ...visit, compacts: false }, new Pass(this.#topic, host));
+  }
+
+  /**
+   * The segments from `at` on, if erasures have left so little of them that they are to be joined. Otherwise a topic whose keys
+   * expire would gain files for ever. Retention by age and compaction have their own ways to prevent that.
+   */
+  #remainsFrom(all: readonly SegmentInfo[], at: number): SegmentInfo[] | undefined {
+    const settings = this.#owner.settings();
+    if (settings.retentionAgeMs > 0 || settings.compaction !== 0) return undefined;
+    if (this.#topic.state.keyErasure.endOffset === 0) return undefined;
+    const bytesMax = Math.min(JOINED_BYTES_MAX, segmentBytesOf(settings) / JOINED_MIN);
+    const isSmall = (one: SegmentInfo) =>
+      !one.isOpen && one.generation !== undefined && decodedBytesOf(one) <= bytesMax;
+    const run = all.slice(at, at + JOINED_MIN);
+    return run.length === JOINED_MIN && run.every(isSmall) ? run : undefined;
   }
 
   /** If retention deletes a segment meanwhile, it continues with the others. A pass that started over could lose that race every time. */
@@ -247,7 +279,7 @@ function groupsOf(segments: readonly SegmentInfo[], end: number, pass: Pass): Se
   let groupBytes = 0;
   for (const segment of segments.filter(({ base }) => base < end)) {
     // The memory for the offsets to remove depends on the decoded size.
-    const bytes = segment.batches?.decodedBytes ?? segment.storeBytes;
+    const bytes = decodedBytesOf(segment);
     const mayJoin = !segment.isOpen && segment.base < pass.joinedEnd;
     const group = mayJoin && groupBytes + bytes <= pass.host.segmentBytesMax && groups.at(-1);
     groupBytes = group ? groupBytes + bytes : bytes;
@@ -255,6 +287,10 @@ function groupsOf(segments: readonly SegmentInfo[], end: number, pass: Pass): Se
     else groups.push([segment]);
   }
   return groups;
+}
+
+function decodedBytesOf({ batches, storeBytes }: SegmentInfo): number {
+  return batches?.decodedBytes ?? storeBytes;
 }
 
 /** True when the oldest segment was left empty: there are no records up to the next one. */

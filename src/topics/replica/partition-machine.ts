@@ -247,6 +247,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       {
         mayReplace: () => this.mayReplaceFiles,
         mayOverwrite: () => options.hasLevel(LEVELS.overwriting),
+        settings: () => this.effectiveSettings,
         onRemoved: (removed) => this.keys.noteErased(removed),
       },
     );

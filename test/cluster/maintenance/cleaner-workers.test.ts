@@ -4,6 +4,7 @@ import { KIB, MIB } from "../../../src/base/units.ts";
 import { waitFor } from "../../../src/base/wait.ts";
 import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import { Several } from "../../support/simulated/cluster.ts";
+import { readToEnd } from "../../support/topic-reads.ts";
 import { toBody } from "../../topics/cleanup/mirror.ts";
 
 // Goal: the workers serve every partition promptly, and ask for no more disk space and work than an erasure needs.
@@ -96,6 +97,29 @@ test("a nearly full disk frees the segments whose records are erased", async (t)
   await erase("files", "other");
   await cluster.clock.advance(3_000);
   assert.ok(machine.status.diskBytes < 64 * KIB, `${machine.status.diskBytes} bytes`);
+});
+
+test("dead bytes count towards the size limit, and are freed before they displace many records", async (t) => {
+  const { cluster, replicaOf, append, erase } = await start(t, ["a"]);
+  const retentionBytes = 8 * MIB;
+  await cluster.create("t", { ...ERASING, retentionBytes });
+  const { machine } = replicaOf("t");
+  const value = "-".repeat(64 * KIB);
+  for (let round = 0; round < 22; round += 1) {
+    for (let count = 0; count < 16; count += 1)
+      await append("t", count % 3 ? "kept" : "gone", value);
+    await erase("t", "gone");
+    await cluster.clock.advance(3_000);
+    const { diskBytes } = machine.status;
+    assert.ok(diskBytes <= (retentionBytes * 9) / 8 + 2 * value.length, `${diskBytes} bytes`);
+  }
+  const { firstOffset } = machine.status;
+  const limits = { recordsMax: 100, bytesMax: MIB };
+  const kept = await cluster.run(
+    readToEnd(cluster.node("a").topics.topic("t"), firstOffset, limits),
+  );
+  const keptBytes = kept.reduce((sum, { body }) => sum + body.length, 0);
+  assert.ok(firstOffset > 0 && keptBytes > (retentionBytes * 7) / 8, `${keptBytes} bytes`);
 });
 
 test("a postponed compaction reports the space that it has compared", async (t) => {

@@ -1,8 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { create, toBinary } from "@bufbuild/protobuf";
+import { encodeText, spansOf } from "../../../src/base/bytes.ts";
 import { ERASE_ON } from "../../../src/base/setting-definitions.ts";
 import { KIB, MIB } from "../../../src/base/units.ts";
+import { RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
 import { diskFull } from "../../../src/storage/errors.ts";
+import { copyOf } from "../../../src/topics/delays/copies.ts";
+import { NOT_BEFORE_HEADER } from "../../../src/topics/records/server-headers.ts";
 import { makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { History, Mirror, plainHost } from "./mirror.ts";
 import { RemovingHistory, recordsInFiles } from "./removing-history.ts";
@@ -81,6 +86,50 @@ test("small erasures read little, rewrite nothing, and leave the open segment op
     segments,
   );
   assert.equal((await recordsInFiles(mirror)).length, 1_000 - 3 * 4 + 3);
+});
+
+test("a small erasure finds the copies of trimmed delayed records without a scan", async () => {
+  const history = erasingHistory();
+  const headers = [{ name: NOT_BEFORE_HEADER, value: encodeText("4000000000000000") }];
+  const bodies = ["ann", "bob"].map((key) =>
+    toBinary(RecordSchema, create(RecordSchema, { key: encodeText(key), headers })),
+  );
+  const dueTimes = bodies.map((_, index) => ({ index, dueUs: 4e15 }));
+  history.add({
+    kind: "append",
+    records: spansOf(bodies),
+    annotations: { isStamped: true, owner: 7, ids: [], dueTimes },
+    expectedNextOffset: undefined,
+    producer: undefined,
+    fencingToken: undefined,
+  });
+  for (const key of keysOf(250)) history.append([{ key, value: "-".repeat(4 * KIB) }]);
+  const copies = bodies.map((body, offset) => copyOf(body, offset));
+  history.add({ kind: "release", seenOffset: 252, lost: [], copies });
+  history.add({ kind: "trim", beforeOffset: 2 });
+  erase(history, ["ann"]);
+  const mirror = await open(history, { ...SMALL, segmentBytesMax: MIB });
+  const host = plainHost(mirror.fs, () => mirror.checkpoint());
+  assert.equal(await mirror.replica.cleaner.pass(host, true), true);
+  const offsets = (await recordsInFiles(mirror, 252)).map((one) => Number.parseInt(one, 10));
+  assert.deepEqual(offsets, [253, 254]);
+});
+
+test("segments that erasures have emptied are joined, so they do not accumulate", async () => {
+  const history = erasingHistory();
+  const mirror = await open(history);
+  for (let round = 0; round < 40; round += 1) {
+    history.append([{ key: `kept ${round}`, value: "1" }]);
+    history.append([{ key: "code", value: "-".repeat(5 * KIB) }]);
+    erase(history, ["code"]);
+    mirror.apply(history);
+    if (round % 20 === 19) await mirror.compact();
+  }
+  const records = await recordsInFiles(mirror);
+  assert.equal(records.length, 41);
+  assert.ok(mirror.log.segments().length < 16, `${mirror.log.segments().length} segments`);
+  await mirror.restart(true);
+  assert.deepEqual(await recordsInFiles(mirror), records);
 });
 
 test("without room for a rewrite, records are erased in place, and their space is freed later", async () => {
