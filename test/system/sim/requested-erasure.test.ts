@@ -119,7 +119,7 @@ test("before the upgrade is finalized, tombstones have no cause, and erase hurri
     assert.equal(await chat.read(), "ann=secret bob=secret ann");
     await chat.delete("bob", true);
     assert.deepEqual(filesWith(world, "secret"), []);
-    assert.ok((await chat.stored()).every(({ record }) => record?.deletionCause === 0));
+    assert.ok((await chat.stored()).every(({ record }) => record?.deletionCause === undefined));
   });
 });
 
@@ -145,7 +145,7 @@ test("a client cannot set the cause of a tombstone, nor delay one", () =>
     await world.sleep(3_000);
     assert.equal(await chat.read(), "ann=1 bob=1 ann bob cid");
     const causes = (await chat.stored()).map(({ record }) => record?.deletionCause);
-    assert.deepEqual(causes, [0, 0, 0, 0, deletionCause]);
+    assert.deepEqual(causes, [undefined, undefined, undefined, undefined, deletionCause]);
 
     await world.rpc.topics.createTopic({ topic: "off", settings: { eraseDeletedKeys: false } });
     const recordOptions = [{ due: { case: "delay", value: { seconds: 60n } } }] as const;

@@ -230,7 +230,7 @@ type Record struct {
 	Deletion         bool                   `protobuf:"varint,5,opt,name=deletion,proto3" json:"deletion,omitempty"`
 	Erases           *bool                  `protobuf:"varint,1700,opt,name=erases,proto3,oneof" json:"erases,omitempty"`
 	Ttl              *durationpb.Duration   `protobuf:"bytes,1701,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	DeletionCause    DeletionCause          `protobuf:"varint,1702,opt,name=deletion_cause,json=deletionCause,proto3,enum=proglog_go.DeletionCause" json:"deletion_cause,omitempty"`
+	DeletionCause    *DeletionCause         `protobuf:"varint,1702,opt,name=deletion_cause,json=deletionCause,proto3,enum=proglog_go.DeletionCause,oneof" json:"deletion_cause,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -315,8 +315,8 @@ func (x *Record) GetTtl() *durationpb.Duration {
 }
 
 func (x *Record) GetDeletionCause() DeletionCause {
-	if x != nil {
-		return x.DeletionCause
+	if x != nil && x.DeletionCause != nil {
+		return *x.DeletionCause
 	}
 	return DeletionCause_DELETION_CAUSE_UNSPECIFIED
 }
@@ -514,7 +514,7 @@ var File_proglog_go_record_proto protoreflect.FileDescriptor
 const file_proglog_go_record_proto_rawDesc = "" +
 	"\n" +
 	"\x17proglog_go/record.proto\x12\n" +
-	"proglog_go\x1a\x1egoogle/protobuf/duration.proto\"\xe0\x02\n" +
+	"proglog_go\x1a\x1egoogle/protobuf/duration.proto\"\xf8\x02\n" +
 	"\x06Record\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12,\n" +
@@ -522,10 +522,11 @@ const file_proglog_go_record_proto_rawDesc = "" +
 	"\x13client_time_unix_us\x18\x04 \x01(\x03H\x00R\x10clientTimeUnixUs\x88\x01\x01\x12\x1a\n" +
 	"\bdeletion\x18\x05 \x01(\bR\bdeletion\x12\x1c\n" +
 	"\x06erases\x18\xa4\r \x01(\bH\x01R\x06erases\x88\x01\x01\x12,\n" +
-	"\x03ttl\x18\xa5\r \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12A\n" +
-	"\x0edeletion_cause\x18\xa6\r \x01(\x0e2\x19.proglog_go.DeletionCauseR\rdeletionCauseB\x16\n" +
+	"\x03ttl\x18\xa5\r \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12F\n" +
+	"\x0edeletion_cause\x18\xa6\r \x01(\x0e2\x19.proglog_go.DeletionCauseH\x02R\rdeletionCause\x88\x01\x01B\x16\n" +
 	"\x14_client_time_unix_usB\t\n" +
-	"\a_erases\"\\\n" +
+	"\a_erasesB\x11\n" +
+	"\x0f_deletion_cause\"\\\n" +
 	"\x06Header\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1c\n" +

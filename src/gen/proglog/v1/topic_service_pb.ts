@@ -478,7 +478,7 @@ export type KeyErasureStatus = Message<"proglog.v1.KeyErasureStatus"> & {
 
   /**
    * True if tombstones stay after their erasure, because the topic is not compacted and was
-   * created before feature level 26. An update that sets `deletion_retention` ends this.
+   * created by an earlier release. An update that sets `deletion_retention` ends this.
    *
    * @generated from field: bool keeps_tombstones = 7;
    */

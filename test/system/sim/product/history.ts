@@ -482,6 +482,6 @@ export function fromWire(
 }
 
 interface WireFields extends Pick<WireRecord, "key" | "value" | "deletion" | "erases" | "ttl"> {
-  readonly deletionCause?: DeletionCause;
+  readonly deletionCause?: DeletionCause | undefined;
   readonly headers: readonly { readonly name: string; readonly value: Uint8Array }[];
 }

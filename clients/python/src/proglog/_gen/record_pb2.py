@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import duration_pb2 as google_dot_protobuf_dot_duration__pb2
 
 
-DESCRIPTOR = _POOL.AddSerializedFile(b'\n\x17proglog/v1/record.proto\x12\nproglog.v1\x1a\x1egoogle/protobuf/duration.proto\"\xe0\x02\n\x06Record\x12\x10\n\x03key\x18\x01 \x01(\x0cR\x03key\x12\x14\n\x05value\x18\x02 \x01(\x0cR\x05value\x12,\n\x07headers\x18\x03 \x03(\x0b\x32\x12.proglog.v1.HeaderR\x07headers\x12\x32\n\x13\x63lient_time_unix_us\x18\x04 \x01(\x03H\x00R\x10\x63lientTimeUnixUs\x88\x01\x01\x12\x1a\n\x08\x64\x65letion\x18\x05 \x01(\x08R\x08\x64\x65letion\x12\x1c\n\x06\x65rases\x18\xa4\r \x01(\x08H\x01R\x06\x65rases\x88\x01\x01\x12,\n\x03ttl\x18\xa5\r \x01(\x0b\x32\x19.google.protobuf.DurationR\x03ttl\x12\x41\n\x0e\x64\x65letion_cause\x18\xa6\r \x01(\x0e\x32\x19.proglog.v1.DeletionCauseR\rdeletionCauseB\x16\n\x14_client_time_unix_usB\t\n\x07_erases\"\\\n\x06Header\x12\x12\n\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n\x05value\x18\x02 \x01(\x0cR\x05value\x12\x1c\n\x07is_null\x18\x03 \x01(\x08H\x00R\x06isNull\x88\x01\x01\x42\n\n\x08_is_null\"\xb4\x01\n\x0e\x43onsumedRecord\x12\x16\n\x06offset\x18\x01 \x01(\x04R\x06offset\x12-\n\x13\x61ppend_time_unix_us\x18\x02 \x01(\x03R\x10\x61ppendTimeUnixUs\x12*\n\x06record\x18\x03 \x01(\x0b\x32\x12.proglog.v1.RecordR\x06record\x12!\n\tpartition\x18\x06 \x01(\rH\x00R\tpartition\x88\x01\x01\x42\x0c\n\n_partition\"W\n\nLeaderHint\x12\x1b\n\tserver_id\x18\x01 \x01(\tR\x08serverId\x12\x18\n\x07\x61\x64\x64ress\x18\x02 \x01(\tR\x07\x61\x64\x64ress\x12\x12\n\x04term\x18\x03 \x01(\x04R\x04term*j\n\rDeletionCause\x12\x1e\n\x1a\x44\x45LETION_CAUSE_UNSPECIFIED\x10\x00\x12\x1e\n\x1a\x44\x45LETION_CAUSE_DELETE_KEYS\x10\x01\x12\x19\n\x15\x44\x45LETION_CAUSE_EXPIRY\x10\x02*|\n\nDurability\x12\x1a\n\x16\x44URABILITY_UNSPECIFIED\x10\x00\x12\x19\n\x15\x44URABILITY_NOT_SYNCED\x10\x01\x12\x19\n\x15\x44URABILITY_SYNCED_ONE\x10\x02\x12\x1c\n\x18\x44URABILITY_SYNCED_QUORUM\x10\x03*v\n\x0fReadConsistency\x12 \n\x1cREAD_CONSISTENCY_UNSPECIFIED\x10\x00\x12!\n\x1dREAD_CONSISTENCY_LINEARIZABLE\x10\x01\x12\x1e\n\x1aREAD_CONSISTENCY_COMMITTED\x10\x02*q\n\rReadDirection\x12\x1e\n\x1aREAD_DIRECTION_UNSPECIFIED\x10\x00\x12\x1f\n\x1bREAD_DIRECTION_OLDEST_FIRST\x10\x01\x12\x1f\n\x1bREAD_DIRECTION_NEWEST_FIRST\x10\x02\x42\x02P\x01\x62\x06proto3')
+DESCRIPTOR = _POOL.AddSerializedFile(b'\n\x17proglog/v1/record.proto\x12\nproglog.v1\x1a\x1egoogle/protobuf/duration.proto\"\xf8\x02\n\x06Record\x12\x10\n\x03key\x18\x01 \x01(\x0cR\x03key\x12\x14\n\x05value\x18\x02 \x01(\x0cR\x05value\x12,\n\x07headers\x18\x03 \x03(\x0b\x32\x12.proglog.v1.HeaderR\x07headers\x12\x32\n\x13\x63lient_time_unix_us\x18\x04 \x01(\x03H\x00R\x10\x63lientTimeUnixUs\x88\x01\x01\x12\x1a\n\x08\x64\x65letion\x18\x05 \x01(\x08R\x08\x64\x65letion\x12\x1c\n\x06\x65rases\x18\xa4\r \x01(\x08H\x01R\x06\x65rases\x88\x01\x01\x12,\n\x03ttl\x18\xa5\r \x01(\x0b\x32\x19.google.protobuf.DurationR\x03ttl\x12\x46\n\x0e\x64\x65letion_cause\x18\xa6\r \x01(\x0e\x32\x19.proglog.v1.DeletionCauseH\x02R\rdeletionCause\x88\x01\x01\x42\x16\n\x14_client_time_unix_usB\t\n\x07_erasesB\x11\n\x0f_deletion_cause\"\\\n\x06Header\x12\x12\n\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n\x05value\x18\x02 \x01(\x0cR\x05value\x12\x1c\n\x07is_null\x18\x03 \x01(\x08H\x00R\x06isNull\x88\x01\x01\x42\n\n\x08_is_null\"\xb4\x01\n\x0e\x43onsumedRecord\x12\x16\n\x06offset\x18\x01 \x01(\x04R\x06offset\x12-\n\x13\x61ppend_time_unix_us\x18\x02 \x01(\x03R\x10\x61ppendTimeUnixUs\x12*\n\x06record\x18\x03 \x01(\x0b\x32\x12.proglog.v1.RecordR\x06record\x12!\n\tpartition\x18\x06 \x01(\rH\x00R\tpartition\x88\x01\x01\x42\x0c\n\n_partition\"W\n\nLeaderHint\x12\x1b\n\tserver_id\x18\x01 \x01(\tR\x08serverId\x12\x18\n\x07\x61\x64\x64ress\x18\x02 \x01(\tR\x07\x61\x64\x64ress\x12\x12\n\x04term\x18\x03 \x01(\x04R\x04term*j\n\rDeletionCause\x12\x1e\n\x1a\x44\x45LETION_CAUSE_UNSPECIFIED\x10\x00\x12\x1e\n\x1a\x44\x45LETION_CAUSE_DELETE_KEYS\x10\x01\x12\x19\n\x15\x44\x45LETION_CAUSE_EXPIRY\x10\x02*|\n\nDurability\x12\x1a\n\x16\x44URABILITY_UNSPECIFIED\x10\x00\x12\x19\n\x15\x44URABILITY_NOT_SYNCED\x10\x01\x12\x19\n\x15\x44URABILITY_SYNCED_ONE\x10\x02\x12\x1c\n\x18\x44URABILITY_SYNCED_QUORUM\x10\x03*v\n\x0fReadConsistency\x12 \n\x1cREAD_CONSISTENCY_UNSPECIFIED\x10\x00\x12!\n\x1dREAD_CONSISTENCY_LINEARIZABLE\x10\x01\x12\x1e\n\x1aREAD_CONSISTENCY_COMMITTED\x10\x02*q\n\rReadDirection\x12\x1e\n\x1aREAD_DIRECTION_UNSPECIFIED\x10\x00\x12\x1f\n\x1bREAD_DIRECTION_OLDEST_FIRST\x10\x01\x12\x1f\n\x1bREAD_DIRECTION_NEWEST_FIRST\x10\x02\x42\x02P\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,20 +33,20 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'proglog._gen.record_pb2', _
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'P\001'
-  _globals['_DELETIONCAUSE']._serialized_start=792
-  _globals['_DELETIONCAUSE']._serialized_end=898
-  _globals['_DURABILITY']._serialized_start=900
-  _globals['_DURABILITY']._serialized_end=1024
-  _globals['_READCONSISTENCY']._serialized_start=1026
-  _globals['_READCONSISTENCY']._serialized_end=1144
-  _globals['_READDIRECTION']._serialized_start=1146
-  _globals['_READDIRECTION']._serialized_end=1259
+  _globals['_DELETIONCAUSE']._serialized_start=816
+  _globals['_DELETIONCAUSE']._serialized_end=922
+  _globals['_DURABILITY']._serialized_start=924
+  _globals['_DURABILITY']._serialized_end=1048
+  _globals['_READCONSISTENCY']._serialized_start=1050
+  _globals['_READCONSISTENCY']._serialized_end=1168
+  _globals['_READDIRECTION']._serialized_start=1170
+  _globals['_READDIRECTION']._serialized_end=1283
   _globals['_RECORD']._serialized_start=72
-  _globals['_RECORD']._serialized_end=424
-  _globals['_HEADER']._serialized_start=426
-  _globals['_HEADER']._serialized_end=518
-  _globals['_CONSUMEDRECORD']._serialized_start=521
-  _globals['_CONSUMEDRECORD']._serialized_end=701
-  _globals['_LEADERHINT']._serialized_start=703
-  _globals['_LEADERHINT']._serialized_end=790
+  _globals['_RECORD']._serialized_end=448
+  _globals['_HEADER']._serialized_start=450
+  _globals['_HEADER']._serialized_end=542
+  _globals['_CONSUMEDRECORD']._serialized_start=545
+  _globals['_CONSUMEDRECORD']._serialized_end=725
+  _globals['_LEADERHINT']._serialized_start=727
+  _globals['_LEADERHINT']._serialized_end=814
 # @@protoc_insertion_point(module_scope)

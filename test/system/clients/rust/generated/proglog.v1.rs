@@ -16,8 +16,8 @@ pub struct Record {
     pub erases: ::core::option::Option<bool>,
     #[prost(message, optional, tag = "1701")]
     pub ttl: ::core::option::Option<::prost_types::Duration>,
-    #[prost(enumeration = "DeletionCause", tag = "1702")]
-    pub deletion_cause: i32,
+    #[prost(enumeration = "DeletionCause", optional, tag = "1702")]
+    pub deletion_cause: ::core::option::Option<i32>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
