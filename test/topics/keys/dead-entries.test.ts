@@ -57,7 +57,8 @@ async function start() {
     await clean(topic.replica, host);
     while ((await topic.catchUp()) > 0);
   };
-  return { fs, clock, topic, append, remove };
+  const restart = async () => KeyedTopic.open(fs, { ...sizes, clock }, await topic.save());
+  return { clock, topic, append, remove, restart };
 }
 
 async function countListed(topic: KeyedTopic, range = recordsOfPrefix(PREFIX)): Promise<number> {
@@ -104,4 +105,19 @@ test("a large key file is not written again for a few keys until it is old", asy
   assert.equal(await listed(), 0);
   await remove([8]);
   assert.equal(await countListed(topic, recordsOfKey(Buffer.from(keyOf(8)))), 1);
+});
+
+test("a restart does not extend the time for which a key stays in the index", async () => {
+  const { clock, append, remove, restart } = await start();
+  await append(numbers(FILE_RECORDS), "x");
+  await remove([7]);
+  clock.nowUs += (DEAD_KEY_MS_MAX - 3_600_000) * 1_000;
+  const topic = await restart();
+  const listed = async () => {
+    await topic.catchUp();
+    return await countListed(topic, recordsOfKey(Buffer.from(keyOf(7))));
+  };
+  assert.equal(await listed(), 1);
+  clock.nowUs += 2 * 3_600_000 * 1_000;
+  assert.equal(await listed(), 0);
 });
