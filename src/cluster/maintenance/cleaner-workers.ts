@@ -1,6 +1,6 @@
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { Serial } from "../../base/serial.ts";
-import { MIB } from "../../base/units.ts";
+import { KIB, MIB } from "../../base/units.ts";
 import { waitFor } from "../../base/wait.ts";
 import { joinPath, SPILL_NAME, topicDir } from "../../storage/layout.ts";
 import type { SegmentInfo } from "../../storage/log-types.ts";
@@ -8,6 +8,7 @@ import type { CleanerHost } from "../../topics/cleanup/pass.ts";
 import { segmentBytesOf } from "../../topics/cleanup/retention.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
+import { erasureWaitUsOf } from "./erasure-wait.ts";
 import type { OverdueMaintenance } from "./overdue.ts";
 import type { RemovalFailures } from "./removal-failures.ts";
 
@@ -29,6 +30,15 @@ const MARGIN_FACTOR = 8;
 /** Shorter pauses are saved up. */
 const PAUSE_MS_MIN = 10;
 
+/**
+ * After an erasure, a partition rests until its work has averaged these rates, so that continuous deletions share their passes.
+ * Readers do not get erased records meanwhile. Shorter rests are skipped.
+ */
+const ERASURE_BYTES_PER_SECOND = BYTES_PER_SECOND_MAX / 8;
+const CHECKPOINT_BYTES_PER_SECOND = 64 * KIB;
+const REST_MS_MIN = 1_000;
+const REST_MS_MAX = 60_000;
+
 /** Runs the cleaners of this server's replicas, a few at a time and within one rate. One more worker compresses segments. */
 export class CleanerWorkers {
   /** By compaction since the start, in all replicas here. */
@@ -42,6 +52,8 @@ export class CleanerWorkers {
   readonly #busy = new Set<number>();
   /** Topics that a worker has read or written since the last check for overdue work. */
   readonly #paced = new Set<number>();
+  /** In monotonic time. */
+  readonly #restUntilMs = new WeakMap<LocalReplica, number>();
   /** Workers pause one after the other, so they share the rate equally. */
   readonly #pauses = new Serial();
   /** At most one segment of the server takes its space twice. */
@@ -90,7 +102,8 @@ export class CleanerWorkers {
         const { entry, machine, checkpointer } = replica;
         if (this.#stopping.aborted) return;
         if (checkpointer.isStopped || this.#busy.has(entry.id) || failedIds.has(entry.id)) continue;
-        if (!errors.isolate(entry.id, () => machine.cleaner.isDue)) continue;
+        if (!errors.isolate(entry.id, () => machine.cleaner.isDue && !this.#isResting(replica)))
+          continue;
         this.#busy.add(entry.id);
         try {
           if (await this.#clean(replica, scanBytesMax)) hasAdvanced = true;
@@ -105,6 +118,22 @@ export class CleanerWorkers {
     }
   }
 
+  #isResting(replica: LocalReplica): boolean {
+    const { clock, purge } = this.#node;
+    if (replica.machine.isCompacting || purge.isAwaited(replica) || replica.raft.isDiskFull)
+      return false;
+    return clock.monotonicMs() < (this.#restUntilMs.get(replica) ?? 0);
+  }
+
+  #restAfter(replica: LocalReplica, pacedBytes: number): void {
+    const { machine } = replica;
+    const seconds =
+      pacedBytes / ERASURE_BYTES_PER_SECOND + machine.stateBytes / CHECKPOINT_BYTES_PER_SECOND;
+    const restMs = Math.min(1_000 * seconds, REST_MS_MAX, erasureWaitUsOf(machine) / 8 / 1_000);
+    if (restMs >= REST_MS_MIN)
+      this.#restUntilMs.set(replica, this.#node.clock.monotonicMs() + restMs);
+  }
+
   /** @returns whether it has made a pass */
   async #clean(replica: LocalReplica, scanBytesMax: number): Promise<boolean> {
     const { entry, machine } = replica;
@@ -116,10 +145,17 @@ export class CleanerWorkers {
     });
     try {
       const mayScan = machine.status.decodedBytes <= scanBytesMax;
-      const host = this.#hostOf(replica);
+      const isOnlyErasing = machine.keyEraser.isDue && !machine.isCompacting;
+      let pacedBytes = 0;
+      const pace = (bytes: number) => {
+        pacedBytes += bytes;
+        return this.#pace(replica, bytes);
+      };
+      const host = { ...this.#hostOf(replica), pace };
       // A small erasure waits neither for a compaction nor for one of the workers that scan large topics.
       const isQuick = (!mayScan || machine.isCompacting) && (await cleaner.pass(host, true));
       if (!(mayScan && (await cleaner.pass(host))) && !isQuick) return false;
+      if (isOnlyErasing) this.#restAfter(replica, pacedBytes);
       const { cleanOffset } = compactor.done;
       // Frequent erasures must not hide a compaction that is stuck.
       if (!machine.isCompacting || cleanOffset > before.cleanOffset) {

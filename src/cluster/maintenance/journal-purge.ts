@@ -120,6 +120,11 @@ export class JournalPurge {
     return this.#isPending(replica) && this.#schedule.isDue(replica, this.#hurried.has(replica));
   }
 
+  /** Whether a caller waits for an erasure of the replica. */
+  isAwaited(replica: LocalReplica): boolean {
+    return this.#hurried.has(replica);
+  }
+
   /** Whether no file of this server has the records of that erasure. Otherwise the remaining work begins now. */
   finish({ partitionId, replicaId, endOffset, index }: WantedErasure): boolean {
     const replica = this.#parts.replicas.get(partitionId);

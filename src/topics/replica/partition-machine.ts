@@ -143,6 +143,8 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   changedIndex = 0;
   /** Rises with each change since the start after which the journal or the last checkpoint may have erased data. */
   erasureCount = 0;
+  /** The size of the state in the last checkpoint since the start. */
+  stateBytes = 0;
   effectiveSettings: EffectiveSettings;
   /** Called while a trim is applied, whoever has proposed it. The topic's consumer groups set it. */
   onTrimmed: (() => void) | undefined;
@@ -625,6 +627,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     const extent = extentFrom(this.#log.extent(), toOffset(startOffset));
     this.#captured = { replaced: this.#log.replaced, compacted: this.#log.compacted };
     const [state, isPart] = [this.state.encode(), this.state.isRestoring];
+    this.stateBytes = state.length;
     return { startOffset, nextOffset, extent, state, isPart, ...repeatedOf(this.state) };
   }
 

@@ -84,6 +84,31 @@ test("a small erasure begins at once, also in a topic that no free worker may sc
   assert.equal(isStored("orders", "secret"), false);
 });
 
+test("continuous erasures share their checkpoints if those are large, unless a caller waits", async (t) => {
+  const { cluster, replicaOf, append, erase, isStored } = await start(t, ["a"]);
+  await cluster.create("t", { eraseDeletedKeys: 1 });
+  const replica = replicaOf("t");
+  Object.defineProperty(replica.machine, "stateBytes", { get: () => MIB, set() {} });
+  const begin = t.mock.method(replica.machine.keyEraser, "begin");
+  const eraseOne = async () => {
+    await append("t", "ann", "secret");
+    await erase("t", "ann");
+    await cluster.clock.advance(1_000);
+  };
+  for (let count = 0; count < 10; count += 1) await eraseOne();
+  assert.deepEqual([begin.mock.callCount(), isStored("t", "secret")], [1, true]);
+  await cluster.clock.advance(10_000);
+  assert.deepEqual([begin.mock.callCount(), isStored("t", "secret")], [2, false]);
+
+  await eraseOne();
+  const { entry, machine, raft } = replica;
+  const wanted = { endOffset: machine.state.nextOffset, index: raft.appliedIndex };
+  const { purge } = cluster.node("a").work;
+  purge.finish({ ...wanted, partitionId: entry.id, replicaId: entry.replicaId });
+  await cluster.clock.advance(1_000);
+  assert.equal(isStored("t", "secret"), false);
+});
+
 test("a nearly full disk frees the segments whose records are erased", async (t) => {
   const { cluster, replicaOf, append, erase } = await start(t, ["a"]);
   await cluster.create("files", { ...ERASING, maxSegmentBytes: MIB });
