@@ -86,11 +86,13 @@ export class DeletionWatch {
 }
 
 /**
- * Whether a response omits `clean_offset`, though its cursor has it. The libraries of 0.22.0 take that field for the end of a compaction
- * when they read a key's history. Such a reader needs none, because {@link DeletionWatch.begin} looks at its key.
+ * The `clean_offset` of a response. The libraries of 0.22.0 take it for the end of a compaction when they read a key's history, so
+ * such a reader gets the least value that replaces its own. It needs no more, because {@link DeletionWatch.begin} looks at its key.
  */
-export function omitsCleanOffset({ isPrefix, key, requiresUncompacted }: Selection): boolean {
-  return requiresUncompacted === true && key.length > 0 && !isPrefix;
+export function reportedCleanOffset(selection: Selection, cleanOffset: number): number {
+  const { isPrefix, key, requiresUncompacted } = selection;
+  const isHistory = requiresUncompacted && key.length > 0 && !isPrefix;
+  return isHistory ? Math.min(selection.cleanOffset, 1) : cleanOffset;
 }
 
 /**

@@ -10,7 +10,7 @@ import type { Operation, TopicRequest } from "../operation.ts";
 import { FROM_REPLICA, withUse } from "../operation.ts";
 import { traceDelivery } from "../tracing.ts";
 import { cutAt, isIdleSince, lastCountOf, recordsMaxOf, waitMsOf } from "./bounds.ts";
-import { DeletionWatch, omitsCleanOffset } from "./deletion-watch.ts";
+import { DeletionWatch, reportedCleanOffset } from "./deletion-watch.ts";
 import { LiveList } from "./live-list.ts";
 import { longPoll } from "./long-poll.ts";
 import { readNewestFirst } from "./newest-first.ts";
@@ -136,7 +136,8 @@ async function readPage(
       : undefined,
   };
   // A page that ends before the key's first record shows nothing.
-  const given = omitsCleanOffset(request) && (recordCount > 0 || isAtEnd) ? 0 : cleanOffset;
+  const given =
+    recordCount > 0 || isAtEnd ? reportedCleanOffset(request, cleanOffset) : cleanOffset;
   const topicId = topic.info.id;
   return { slice: { ...slice, ...positions }, topicId, partition, cleanOffset: given };
 }

@@ -5,7 +5,7 @@ import { STREAM_BYTES_MAX, STREAM_RECORDS_MAX, STREAM_RESERVE_BYTES } from "../l
 import type { Operation } from "../operation.ts";
 import { traceDelivery } from "../tracing.ts";
 import { type Pace, ReadCursor } from "./cursor.ts";
-import { omitsCleanOffset } from "./deletion-watch.ts";
+import { reportedCleanOffset } from "./deletion-watch.ts";
 import { EarlyHeartbeats } from "./early-heartbeats.ts";
 import { withCursorAtGrowth } from "./growth.ts";
 import type { LiveList } from "./live-list.ts";
@@ -77,7 +77,7 @@ export const TAIL: Operation<TailRequest, TailResult> = {
     };
     const start = await startTail(node, request, context, need);
     const { checkTopic, deletions, list, offset, source } = start;
-    const cleanOffset = omitsCleanOffset(request) ? 0 : deletions.cleanOffset;
+    const cleanOffset = reportedCleanOffset(request, deletions.cleanOffset);
     const position = { topicId: topic.info.id, partition: topic.partition?.index, cleanOffset };
     if (request.isNewestFirst) {
       const records = topic.select(selectorOf(request, context));

@@ -98,14 +98,15 @@ test("a history has no clean offset, which the libraries of 0.22.0 would take fo
   const { append, read, wait } = await start(t);
   await append("ann=1 bob=1 bob=2 ann");
   await wait();
-  const history = (key: string, offset: unknown) =>
-    read({ key: btoa(key), offset, requireUncompacted: true, maxRecords: 1 });
+  const history = (key: string, offset: unknown, cleanOffset = 0) =>
+    read({ key: btoa(key), offset, cleanOffset, requireUncompacted: true, maxRecords: 1 });
   const first = await history("bob", 0);
   const pages = [first, await history("bob", first.resumeOffset), await history("cy", 0)];
   assert.deepEqual(
     pages.map(({ keys, cleanOffset = "0" }) => `${keys} ${cleanOffset}`),
     ["bob 0", "bob 0", " 0"],
   );
+  assert.equal((await history("bob", 2, 3)).cleanOffset, "1", "with 0, they would keep their own");
   assert.equal((await history("ann", 1)).keys, MISSED);
 });
 
