@@ -172,6 +172,13 @@ export class Table {
     return this.#firstAbove(range, 0);
   }
 
+  /** As {@link endOf}. It is faster if `guess` is right, as the result for the previous one of keys in order often is. */
+  endNear(range: KeyRange, guess: number): number {
+    const isLate = guess > 0 && this.#locate(range, guess - 1) > 0;
+    const isEarly = guess < this.rowCount && this.#locate(range, guess) <= 0;
+    return isLate || isEarly ? this.endOf(range) : guess;
+  }
+
   /** Whether a row has only one key, which continues in the next row. */
   isContinued(row: number): boolean {
     if (row + 1 >= this.rowCount) return false;
@@ -188,13 +195,16 @@ export class Table {
     return this.#separatorsAt + this.cell(row, SEPARATOR_END);
   }
 
+  #locate(range: KeyRange, row: number): number {
+    return range.locate(this.bytes, this.#endOf(row - 1), this.#endOf(row));
+  }
+
   #firstAbove(range: KeyRange, place: number): number {
     let low = 0;
     let high = this.rowCount;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (range.locate(this.bytes, this.#endOf(middle - 1), this.#endOf(middle)) > place)
-        high = middle;
+      if (this.#locate(range, middle) > place) high = middle;
       else low = middle + 1;
     }
     return low;

@@ -126,8 +126,14 @@ export class SortedBuffer implements SortedKeys {
     const order = this.#order;
     const first = this.#countBelow(from);
     const end = this.#countBelow(before);
+    const locate = (key: KeyRange, at: number) =>
+      key.locate(bytes, starts[order[at]!]!, starts[order[at]! + 1]!);
+    /** The end of the previous search. Keys in order often lie in the same gap. */
+    let low = 0;
     return keys.map((key) => {
-      let low = 0;
+      const isAbove = low === 0 || locate(key, low - 1) < 0;
+      if (isAbove && (low === this.count || locate(key, low) > 0)) return NONE;
+      low = 0;
       let high = this.count;
       let last = NONE;
       while (low < high) {
@@ -269,13 +275,21 @@ export class SortedBuffer implements SortedKeys {
     let number = added.length - 1;
     for (; number >= 0 && end > 0; number -= 1) {
       const entry = added[number]!;
-      const place = firstNotBefore(0, end, (at) => this.#compare(order[at]!, entry, 0) <= 0);
-      order.copyWithin(place + number + 1, place, end);
+      // Keys that are added together are often neighbors.
+      const isNext = this.#compare(order[end - 1]!, entry, 0) <= 0;
+      const place = isNext ? end : this.#placeAfter(entry, end - 1);
+      if (!isNext) order.copyWithin(place + number + 1, place, end);
       order[place + number] = entry;
       end = place;
     }
     order.set(added.subarray(0, number + 1));
     this.#sortedCount = this.count;
+  }
+
+  /** Where a new entry belongs among the first `end` of the order. */
+  #placeAfter(entry: number, end: number): number {
+    const order = this.#order;
+    return firstNotBefore(0, end, (at) => this.#compare(order[at]!, entry, 0) <= 0);
   }
 
   /** A stable radix sort of the entries in [low, high), whose keys share at least `known` bytes. */

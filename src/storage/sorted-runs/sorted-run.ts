@@ -214,11 +214,13 @@ export class SortedRun implements SortedKeys {
       if (filter === undefined && places.length >= MISSES_PER_FILTER)
         filter = await this.#loadFilter(section);
       let fences: Table | undefined;
+      let end = 0;
       for (const place of places) {
         const key = keys[place]!;
         if (filter !== undefined && !filterMayHave(filter, key.hash)) continue;
         fences ??= this.#fences.get(section) ?? (await this.#cacheFences(section));
-        const number = section * SECTION_LEAVES + fences.endOf(key) - 1;
+        end = fences.endNear(key, end);
+        const number = section * SECTION_LEAVES + end - 1;
         // Only the first key must give the event loop its turns.
         const leaf = place === 0 ? this.#leaves.use(number) : this.#leaves.get(number);
         if (leaf !== undefined) search(leaf, place, section);
@@ -255,12 +257,17 @@ export class SortedRun implements SortedKeys {
   /** The places of the keys, by the section that may have their last entries. */
   #bySection(keys: readonly KeyRange[]): Map<number, number[]> {
     const sections = new Map<number, number[]>();
+    let previous = -1;
+    let places: number[] = [];
     for (let place = 0; place < keys.length; place += 1) {
-      const section = this.#directory.endOf(keys[place]!) - 1;
+      const section = this.#directory.endNear(keys[place]!, previous + 1) - 1;
       if (section < 0) continue;
-      const places = sections.get(section);
-      if (places === undefined) sections.set(section, [place]);
-      else places.push(place);
+      if (section !== previous) {
+        places = sections.get(section) ?? [];
+        sections.set(section, places);
+        previous = section;
+      }
+      places.push(place);
     }
     return sections;
   }

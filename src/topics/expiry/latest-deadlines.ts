@@ -1,7 +1,9 @@
 /* Finds out when keys expire, from their latest records. The listing of deadlines only says which keys are worth a look. */
 
+import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { assert, elementAt, hasReason } from "../../base/errors.ts";
 import { KIB } from "../../base/units.ts";
+import { copyBytes } from "../../platform/copy-bytes.ts";
 import type { KeyRange } from "../../storage/sorted-runs/run-format.ts";
 import { NONE } from "../../storage/sorted-runs/selection.ts";
 import { recordsOfKey, tombstonesOfKey } from "../keys/key-format.ts";
@@ -16,6 +18,7 @@ import type { PartitionMachine } from "../replica/partition-machine.ts";
 import { firstTimedOf, hasTtlAt } from "../state/deadlines.ts";
 
 const READ_BYTES = 256 * KIB;
+const COPIES_BYTES = 2 * KIB;
 
 /** A look at several keys is given up when they exceed this size. The index does not say how long a key is. */
 const KEY_BYTES_MAX = 512 * KIB;
@@ -67,6 +70,8 @@ export class LatestDeadlines {
   readonly timers = new Set<Candidate>();
   readonly #replica: PartitionMachine;
   #keyBytes = 0;
+  #copies: Uint8Array = EMPTY_BYTES;
+  #copiedBytes = 0;
 
   constructor(replica: PartitionMachine) {
     this.#replica = replica;
@@ -176,9 +181,12 @@ export class LatestDeadlines {
         const read = await uncommitted.readScattered(rest, { bytesMax: READ_BYTES });
         const { bytes, starts, ends, offsets: at, appendTimesUs, count } = read.run;
         for (let index = 0; index < count; index += 1) {
-          const record = bytes.subarray(starts[index], ends[index]);
+          const [start, end] = [elementAt(starts, index), elementAt(ends, index)];
           const offset = elementAt(at, index);
-          found.set(offset, this.#parse(record, offset, elementAt(appendTimesUs, index)));
+          found.set(
+            offset,
+            this.#parse(bytes, start, end, offset, elementAt(appendTimesUs, index)),
+          );
         }
         ({ doneCount } = read);
       } catch (error) {
@@ -195,16 +203,31 @@ export class LatestDeadlines {
     });
   }
 
-  #parse(record: Uint8Array, offset: number, timeUs: number): Found | undefined {
-    if (!findKey(record, 0, record.length, place)) return undefined;
+  #parse(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    offset: number,
+    timeUs: number,
+  ): Found | undefined {
+    if (!findKey(bytes, start, end, place)) return undefined;
     const hasTtl = hasTtlAt(this.#replica.state.deadlines, offset);
-    const deadlineUs = deadlineUsOf(record, 0, record.length, place, timeUs, hasTtl);
-    // A copy, so that the keys of a page keep no records in memory.
-    const key = new Uint8Array(record.subarray(place.start, place.end));
-    this.#keyBytes += key.length;
+    const deadlineUs = deadlineUsOf(bytes, start, end, place, timeUs, hasTtl);
+    const key = this.#copyKey(bytes, place);
     const isState = deadlineUs < NEVER && namesStates(key);
-    const state = isState ? decodeTimedState(valueOfRecord(record)) : undefined;
+    const state = isState ? decodeTimedState(valueOfRecord(bytes, start, end)) : undefined;
     return { key, offset, timeUs, deadlineUs, state };
+  }
+
+  /** The keys of a page must keep no records in memory. They share buffers, because one for each would cost more than its read. */
+  #copyKey(bytes: Uint8Array, { start, end }: RecordKey): Uint8Array {
+    const length = end - start;
+    this.#keyBytes += length;
+    if (this.#copiedBytes + length > this.#copies.length)
+      [this.#copies, this.#copiedBytes] = [new Uint8Array(Math.max(length, COPIES_BYTES)), 0];
+    copyBytes(bytes, start, end, this.#copies, this.#copiedBytes);
+    this.#copiedBytes += length;
+    return this.#copies.subarray(this.#copiedBytes - length, this.#copiedBytes);
   }
 }
 

@@ -102,18 +102,17 @@ export class TombstoneWriter {
         remaining.push({ candidate, expiring: undefined });
         continue;
       }
-      const timerKey = stemOf(candidate.key);
       const isTimer = look.timers.has(candidate);
       const { stream, deadlineUs = 0, timeUs = 0 } = verdict ?? {};
       // A restore or an import must not remove the streams whose time has passed in the archive.
       const isSpared = stream && stream.topicId !== topicId && deadlineUs <= this.sinceUs;
       if (verdict === undefined || isSpared) {
-        if (isTimer) remove(timerKey, DELETED_LABEL);
+        if (isTimer) remove(stemOf(candidate.key), DELETED_LABEL);
         continue;
       }
       if (isOver(timeUs, deadlineUs, nowUs, doubt)) {
         const offset = stream?.stateOffset ?? verdict.offset;
-        if (isTimer) remove(timerKey, DELETED_LABEL);
+        if (isTimer) remove(stemOf(candidate.key), DELETED_LABEL);
         if (expired.has(offset)) continue;
         expired.add(offset);
         if (stream) remove(stateKeyOf(verdict.key), DELETED_LABEL);

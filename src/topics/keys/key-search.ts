@@ -232,6 +232,7 @@ export class KeySearch {
     const counts = (offset: number) =>
       countsOpen ? !state.transactions.aborted.has(offset) : this.#isCommitted(offset);
     let missing = keys.map((_, at) => at);
+    let wanted = keys;
     for (let end = before; missing.length > 0 && end > Math.max(from, state.startOffset);) {
       const part = parts.partAt(end - 1);
       if (part === undefined) {
@@ -242,7 +243,6 @@ export class KeySearch {
       if (common === undefined || !part.rulesOut(common)) {
         let lasts: number[] = [];
         const search = async (sorted: SortedKeys) => {
-          const wanted = missing.map((at) => keys[at]!);
           lasts = await sorted.findLast(wanted, low, high);
           for (let at = 0; at < lasts.length; at += 1) {
             while (lasts[at] !== NONE && !counts(lasts[at]!)) {
@@ -252,8 +252,11 @@ export class KeySearch {
           }
         };
         if (!(await parts.use(part, true, search))) continue;
-        for (let at = 0; at < lasts.length; at += 1) found[missing[at]!] = lasts[at]!;
-        missing = missing.filter((at) => found[at] === NONE);
+        if (lasts.some((last) => last !== NONE)) {
+          for (let at = 0; at < lasts.length; at += 1) found[missing[at]!] = lasts[at]!;
+          missing = missing.filter((at) => found[at] === NONE);
+          wanted = missing.map((at) => keys[at]!);
+        }
       }
       end = low;
     }
