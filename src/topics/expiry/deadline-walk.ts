@@ -67,6 +67,8 @@ export class DeadlineWalk implements Evictable {
   /** The running search has left a key that stays beyond its deadline, so a repetition would find the same. */
   #hasLeftOverdue = false;
   #restsUntilMs = 0;
+  /** The running search skips the seconds from this one on. They have not passed, and their keys would find no timers. */
+  #skipsFromUs = NEVER;
   /** Whether it has passed deadlines since it has last said so. */
   #hasAdvanced = false;
   #recordedMs = Number.NEGATIVE_INFINITY;
@@ -153,10 +155,11 @@ export class DeadlineWalk implements Evictable {
     const before = replica.state.nextOffset;
     this.#searchingUs = this.knownUntilUs;
     [this.#nextUs, this.#late, this.#horizonUs] = [NEVER, NO_SPAN, untilUs];
-    this.#hasLeftOverdue = false;
+    [this.#hasLeftOverdue, this.#skipsFromUs] = [false, NEVER];
     let page: ListedDeadline[] = [];
     const visit = async (found: readonly ListedDeadline[]) => {
-      for (const one of found) if (!this.timers.has(one.offset)) page.push(one);
+      for (const one of found)
+        if (one.listedUs < this.#skipsFromUs && !this.timers.has(one.offset)) page.push(one);
       while (page.length >= PAGE_KEYS) {
         const full = page.slice(0, PAGE_KEYS);
         page = page.slice(PAGE_KEYS);
@@ -218,6 +221,8 @@ export class DeadlineWalk implements Evictable {
       else {
         this.#leave(listedUs);
         this.#hasLeftOverdue ||= dueUs <= startUs;
+        if (listedUs >= secondOf(startUs))
+          this.#skipsFromUs = Math.min(this.#skipsFromUs, listedUs);
       }
     }
     if (timers.bytes > 0) memory.used(this, timers.bytes);
