@@ -1,5 +1,5 @@
 import type { Clock, Logger } from "../base/environment.ts";
-import { HOUR_MS } from "../base/units.ts";
+import { DAY_MS, HOUR_MS } from "../base/units.ts";
 import { clusterAheadUs } from "../topics/delivery/releaser.ts";
 import { TIME_AHEAD_US_MAX } from "../topics/records/append-times.ts";
 
@@ -9,6 +9,8 @@ const FAR_US = TIME_AHEAD_US_MAX;
 const DOUBT_MS = HOUR_MS;
 /** After a start the clock may have jumped ahead if the last append is longer ago than this. */
 const IDLE_US_MAX = 600_000_000;
+/** For the expiry of keys, so much of that gap has really passed. Otherwise a restart would revive one-time codes and locks. */
+const BELIEVED_GAP_US = DAY_MS * 1_000;
 
 const JUMPS_KEPT = 8;
 /** Every entry asks for the peers' clocks, so they are collected at most this often. */
@@ -68,8 +70,9 @@ export class ClockWatch {
    *
    * @param lifetimeMs of what expires. A jump that was observed counts for this long, so that it shortens no lifetime
    * @param startUs when the lifetime began. An earlier jump cannot shorten it
+   * @param believedUs the part of an inferred jump that counts as time that has passed
    */
-  otherTimesUs(lifetimeMs: number, startUs = 0): readonly number[] {
+  otherTimesUs(lifetimeMs: number, startUs = 0, believedUs = 0): readonly number[] {
     const { clock, peerOffsetsUs } = this.#options;
     const differenceUs = this.#look();
     const nowMs = clock.monotonicMs();
@@ -84,7 +87,8 @@ export class ClockWatch {
       if (startUs > jump.wallUs - FAR_US / 2) continue;
       const doubtMs = jump.isInferred ? DOUBT_MS : Math.max(DOUBT_MS, lifetimeMs);
       const isUndone = differenceUs - jump.differenceUs <= FAR_US;
-      if (!isUndone && nowMs - jump.atMs < doubtMs) differencesUs.push(jump.differenceUs);
+      if (isUndone || nowMs - jump.atMs >= doubtMs) continue;
+      differencesUs.push(jump.differenceUs + (jump.isInferred ? believedUs : 0));
     }
     return differencesUs.map((one) => Math.max(0, Math.floor(one + nowMs * 1_000)));
   }
@@ -95,9 +99,9 @@ export class ClockWatch {
     return Math.min(wallUs, ...this.otherTimesUs(lifetimeMs));
   }
 
-  /** By how much the wall clock may be ahead. See {@link otherTimesUs}. */
+  /** By how much the wall clock may be ahead, for the deadline of a key. See {@link otherTimesUs}. */
   doubtUs(startUs: number, lifetimeMs: number): number {
-    const timesUs = this.otherTimesUs(lifetimeMs, startUs);
+    const timesUs = this.otherTimesUs(lifetimeMs, startUs, BELIEVED_GAP_US);
     if (timesUs.length === 0) return 0;
     return Math.max(0, this.#options.clock.wallUs() - Math.min(...timesUs));
   }
