@@ -2,6 +2,7 @@ import { elementAt, ProglogError } from "../../../base/errors.ts";
 import { forEachOf } from "../../../base/for-each.ts";
 import { allPartitions, partitionOfKey } from "../../../base/partitions.ts";
 import { KIB } from "../../../base/units.ts";
+import { CAUSE_EXPIRY, causeOf } from "../../../topics/records/deletion-cause.ts";
 import {
   metadataOf,
   offsetNeedsPartition,
@@ -177,15 +178,21 @@ class WholeLookUp {
 
 /**
  * Whether the first record of `run` replaces another partition's record of the same key. Of equal append times, a record wins
- * over the copy of a tombstone, and then the higher partition wins.
+ * over the copy of a tombstone, and then the higher partition wins. The tombstone of an expiry comes last, because it ends only
+ * the records of its own partition, and the others may be newer than those.
  */
 export function isNewer(run: RecordRun, partition: number, other: HeldRecord | undefined): boolean {
   if (other === undefined) return true;
   const lead =
+    Number(beginsWithExpiry(other.run)) - Number(beginsWithExpiry(run)) ||
     elementAt(run.appendTimesUs, 0) - other.timeUs ||
     Number(beginsWithTombstone(other.run)) - Number(beginsWithTombstone(run)) ||
     partition - other.partition;
   return lead > 0;
+}
+
+function beginsWithExpiry({ bytes, starts, ends }: RecordRun): boolean {
+  return causeOf(bytes, starts[0], ends[0]) === CAUSE_EXPIRY;
 }
 
 function beginsWithTombstone({ bytes, starts, ends }: RecordRun): boolean {

@@ -101,3 +101,18 @@ test("the newest record of any partition wins, and a partition that is down fail
     world.leaderOf(3).kill();
     await failsWith(log.getLatest(request, { timeoutMs: 10_000 }), "NO_QUORUM");
   }));
+
+test("the expiry of a key in one partition does not hide its newer record in another", () =>
+  simulated(4, 1, async (world) => {
+    const { log, topics } = world.rpc;
+    const settings = { partitions: 2, replicationFactor: 1, partitioning: Partitioning.CLIENT };
+    await topics.createTopic({ topic: "moved", settings });
+    const key = bytes("k");
+    for (const [partition, seconds] of [1n, 5n].entries())
+      await log.produce({ topic: `moved~${partition}`, records: [{ key, ttl: { seconds } }] });
+    for (const isDeleted of [false, true]) {
+      await world.sleep(3_000);
+      const [found] = (await log.getLatest({ topic: "moved", keys: [key] })).results;
+      assert.deepEqual([found?.record?.partition, found?.record?.record?.deletion], [1, isDeleted]);
+    }
+  }));
