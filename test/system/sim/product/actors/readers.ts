@@ -186,8 +186,14 @@ async function searchLatest(
   const isGone = (topic: TopicHistory, entry: Entry) =>
     topic.mayHaveLeft(lastOf(topic, key, topic.leftToMax) ?? entry) &&
     entry.offset < topic.leftToMax;
+  // An expiry ends the key only in its own partition.
+  const hasExpired = (topic: TopicHistory, entry: Entry) =>
+    found !== undefined &&
+    topic !== holder &&
+    ofKey(topic).some(({ cause, offset }) => cause === "expiry" && offset >= entry.offset);
   const newer = before.find(
-    ({ topic, entry }) => entry.timeUs > (found?.timeUs ?? 0) && !isGone(topic, entry),
+    ({ topic, entry }) =>
+      entry.timeUs > (found?.timeUs ?? 0) && !isGone(topic, entry) && !hasExpired(topic, entry),
   )?.entry;
   if (newer !== undefined || (record !== undefined && found === undefined)) {
     const got = record && describe(fromClient(record));
