@@ -63,6 +63,17 @@ export function countExpiring({ bytes, starts, ends, count }: RecordSpans, max =
   return found;
 }
 
+/** A valid record with another `ttl` in place of its own. */
+export function withOtherTtl(record: Uint8Array, ttlMs: number): Uint8Array {
+  const writer = new ByteWriter();
+  for (let at = 0, end = 0; at < record.length; at = end) {
+    end = readField(record, at, record.length);
+    if (end < 0) return record;
+    writer.raw(field.tag === TTL_TAG ? encodeTtl(ttlMs) : record.subarray(at, end));
+  }
+  return writer.finish();
+}
+
 function encodeTtl(ttlMs: number): Uint8Array {
   const duration = new ByteWriter().u8(SECONDS_TAG).varint(Math.floor(ttlMs / 1_000));
   if (ttlMs % 1_000 > 0) duration.u8(NANOS_TAG).varint((ttlMs % 1_000) * 1e6);
@@ -72,14 +83,14 @@ function encodeTtl(ttlMs: number): Uint8Array {
 /**
  * Hot. Adds the field to the records that have a key and lack it, except tombstones.
  * @param mayHaveTtl false saves the search for the field
- * @param isExempt is asked for the key in [start, end)
+ * @param isExempt is asked for the record in [start, end)
  * @returns `records` itself if none changes
  */
 export function withTtl(
   records: RecordSpans,
   ttlMs: number,
   mayHaveTtl: boolean,
-  isExempt: (bytes: Uint8Array, start: number, end: number) => boolean,
+  isExempt: (bytes: Uint8Array, start: number, end: number, key: RecordKey) => boolean,
 ): RecordSpans {
   const { bytes: source, count } = records;
   const added = encodeTtl(ttlMs);
@@ -91,7 +102,7 @@ export function withTtl(
     const end = records.ends[at]!;
     const isKeyed = findKey(source, start, end, key) && !key.isDeletion;
     const lacks = isKeyed && (!mayHaveTtl || ttlMsOf(source, start, end) === undefined);
-    const gets = lacks && !isExempt(source, key.start, key.end);
+    const gets = lacks && !isExempt(source, start, end, key);
     hasChanged ||= gets;
     starts[at] = size;
     size += end - start + (gets ? added.length : 0);

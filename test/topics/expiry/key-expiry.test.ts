@@ -2,9 +2,11 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import { create, toBinary } from "@bufbuild/protobuf";
 import { concat } from "../../../src/base/bytes.ts";
-import { HOUR_MS } from "../../../src/base/units.ts";
-import type { Record } from "../../../src/gen/proglog/v1/record_pb.ts";
+import { DAY_MS, HOUR_MS } from "../../../src/base/units.ts";
+import { type Record, RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
+import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { KEY_INDEX_OFF } from "../../../src/topics/definitions/settings.ts";
 import { KeyExpiry } from "../../../src/topics/expiry/key-expiry.ts";
 import { findRecordFault } from "../../../src/topics/records/record.ts";
@@ -12,9 +14,9 @@ import { eventually } from "../../support/eventually.ts";
 import { clientsOf, startApi, text } from "../../support/in-process/api.ts";
 import { makeRandom } from "../../support/prng.ts";
 import { appendOpen } from "../../support/simulated/held-transactions.ts";
-import { textOf } from "../../support/simulated/node.ts";
+import { startNode, textOf } from "../../support/simulated/node.ts";
 import { withTime } from "../delays/jobs.ts";
-import { startTopic, storedIn, timed } from "./expiring-topic.ts";
+import { expiredIn, startTopic, storedIn, timed } from "./expiring-topic.ts";
 
 async function startWithApi(...options: Parameters<typeof startTopic>) {
   const started = await startTopic(...options);
@@ -54,16 +56,18 @@ test("a key gets its tombstone within a second of the deadline of its latest rec
 test("key-ttl is written only into keyed records that lack a ttl and are no bookkeeping", async (t) => {
   const { handle, machine } = await startTopic(t, { keyTtlMs: 1_500 });
   const tombstone = concat([timed("gone"), Uint8Array.of(0x28, 1)]);
+  const headers = [{ name: "scheduled-time", value: text("2027-01-01T03:00:00Z") }];
   const records = [
     timed("a"),
+    timed("schedule:of-a-user"),
     timed("b", 9_000),
     timed(""),
-    timed("schedule:s"),
+    toBinary(RecordSchema, create(RecordSchema, { key: text("schedule:s"), headers })),
     timed("$stream/a"),
   ];
   await handle.produce({ records: [...records, tombstone] });
   const ttls = (await storedIn(machine)).map(({ ttl }) => ttl && `${ttl.seconds} ${ttl.nanos}`);
-  assert.deepEqual(ttls, ["1 500000000", "9 0", ...Array(4).fill(undefined)]);
+  assert.deepEqual(ttls, ["1 500000000", "1 500000000", "9 0", ...Array(4).fill(undefined)]);
 });
 
 test("an invalid ttl is refused", () => {
@@ -194,6 +198,25 @@ test("a clock that jumps ahead ends no key early, and later keys expire on time"
   await clock.advance(2_000);
   assert.deepEqual(await expired(), ["after", "before"]);
 });
+
+for (const [stoppedMs, expected] of [
+  [12 * HOUR_MS, ["code"]],
+  [1_000 * DAY_MS, ["code", "day"]],
+] as const)
+  test(`a start believes up to a day of the time since the last append (${stoppedMs} ms)`, async () => {
+    const first = await startNode();
+    await first.node.topics.create("t", {});
+    const records = [timed("code", 600_000), timed("day", DAY_MS), timed("month", 30 * DAY_MS)];
+    await first.node.topics.topic("t").produce({ records });
+    await first.node.close();
+    const clock = new SimClock();
+    clock.jumpWall(first.clock.wallUs() - clock.wallUs() + stoppedMs * 1_000);
+    const { node } = await startNode({ fs: first.fs, clock });
+    await clock.advance(2_000);
+    const expired = await expiredIn(node.work.replicas.find("t").machine);
+    await node.close();
+    assert.deepEqual(expired, expected);
+  });
 
 test("a key expires on time after a clock that was ahead has been corrected", async (t) => {
   const { clock, expired, produce } = await startTopic(t);
