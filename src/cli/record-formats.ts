@@ -297,6 +297,7 @@ function writeHeaders(record: ConsumedRecord, output: Output): void {
 interface JsonRecord extends RecordMeta {
   readonly value: Uint8Array;
   readonly id?: string;
+  readonly expiryMs?: number;
 }
 
 const RECORD_KEYS = [
@@ -309,6 +310,7 @@ const RECORD_KEYS = [
   "deletion",
   "erases",
   "ttl",
+  "expiryTime",
   "id",
 ];
 /** Fields that `consume --format json` prints and that are not a part of a new record. */
@@ -317,7 +319,6 @@ const IGNORED_KEYS = [
   "offset",
   "job",
   "time",
-  "expiryTime",
   "expired",
   "decodedKey",
   "decodedValue",
@@ -370,8 +371,10 @@ export function parseJsonRecord(line: Uint8Array): JsonRecord {
     throw new LineError(`"id" must be a string that is not empty${PLAIN_JSON_HINT}`);
   }
   const ttlMs = readTtl(fields["ttl"]);
+  const expiryMs = ttlMs ? readExpiryTime(fields["expiryTime"]) : undefined;
   return {
     ...(ttlMs !== undefined && { ttlMs }),
+    ...(expiryMs !== undefined && { expiryMs }),
     ...(id !== undefined && { id: wellFormed(id, "id") }),
     key: readBytes(fields, "key"),
     value: readBytes(fields, "value"),
@@ -457,6 +460,13 @@ function readTtl(value: unknown): number | undefined {
   }
   if (ttlMs > TTL_MS_MAX) throw new LineError(`"ttl" must be at most ${printDuration(TTL_MS_MAX)}`);
   return ttlMs;
+}
+
+function readExpiryTime(value: unknown): number | undefined {
+  if (value === undefined || value === null) return undefined;
+  const timeMs = typeof value === "string" ? Date.parse(value) : Number.NaN;
+  if (!Number.isNaN(timeMs)) return timeMs;
+  throw new LineError('"expiryTime" must be a time, such as "2027-01-09T12:00:00Z"');
 }
 
 function readClientTime(value: unknown): bigint | undefined {

@@ -1,7 +1,8 @@
 // @runtimes bun
 
-// Goal: the CLI sets and shows a time to live, and copies keep it.
+// Goal: the CLI sets and shows a time to live, and copies keep the deadline.
 import assert from "node:assert/strict";
+import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
@@ -44,8 +45,37 @@ test("every kind of input takes --ttl, which a JSON line overrides, and a copy k
   assert.equal(latest.stdout, `${expiryTime},,`);
   assert.deepEqual(latest.stderr.match(/expires at .*/g), [`expires at ${expiryTime}`]);
   await run("topic create copy");
-  await run("produce copy --input json", ...printed);
+  const withoutDeadlines = printed.map((line) => line.replace(/,"expiryTime":"[^"]*"/, ""));
+  await run("produce copy --input json", ...withoutDeadlines);
   assert.equal(await ttlsOf("copy"), expected);
+});
+
+test("an import and a copy keep the deadlines, and the history of a renewed key", async (t) => {
+  const oldDir = makeDirectory();
+  t.after(() => removeDirectory(oldDir));
+  const { now } = Date;
+  const earlier = t.mock.method(Date, "now", () => now() - 2 * 3_600_000);
+  const old = await LocalServer.start(oldDir);
+  const lines = ["renewed", "code", "session", "renewed"].map((key, at) =>
+    JSON.stringify({ key, ttl: at < 2 ? "10m" : "3h" }),
+  );
+  await old.run(["produce", "default", "--input", "json"], lines.join("\n"));
+  const exported = (await old.run(["consume", "default", "--format", "json"])).stdout.toString();
+  const id = (await old.topicIds()).get("default") ?? assert.fail();
+  await old.stop();
+  earlier.mock.restore();
+
+  await run("topic create imported");
+  await run("topic create copied");
+  await server.run(["log", "import", join(oldDir, "topics", id), "imported"]);
+  const { stderr } = await run("produce copied --input json", ...exported.trim().split("\n"));
+  assert.match(stderr, /Added 1 record to delete expired keys/);
+  for (const topic of ["imported", "copied"]) {
+    await run(`consume ${topic} --offset 4 --follow --count 1`);
+    assert.equal((await run(`latest ${topic} --key code --format %D`)).stdout, "deleted");
+    assert.match(await ttlsOf(topic, " --key session"), /^session=(3[45]\d{5}ms|3[45]\d\ds),$/);
+    assert.match(await ttlsOf(topic, " --key renewed"), /^renewed=10m,renewed=3[45]\d+m?s,$/);
+  }
 });
 
 test("the tombstone of an expiry says so, and can be copied", async () => {
@@ -69,6 +99,7 @@ test("a time to live that cannot apply is refused", async () => {
     ["--key a --ttl 100001d", ["v"], /--ttl/],
     ["--key-separator : --ttl 1h", [":v"], /a time to live, but no key/],
     ["--input json", ['{"key":"a","ttl":30}'], /"ttl" must be a string/],
+    ["--input json", ['{"key":"a","ttl":"1h","expiryTime":1}'], /"expiryTime" must be a time/],
     ["--input json", ['{"key":"a","ttl":"30"}'], /has no unit/],
     ["--input json", ['{"key":"a","ttl":"100001d"}'], /at most 100000d/],
     ["--input json", ['{"key":"a","deletion":true,"ttl":"1h"}'], /a tombstone cannot/],

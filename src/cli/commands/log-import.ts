@@ -85,7 +85,7 @@ export const logImportCommand: Command = {
     "From a log in the proglog-rs format, each record becomes the value of a new record. Trailing empty records that are not in the index are ignored, because proglog-rs pads its files with zeros, which look like empty records.",
     "In a topic that is partitioned by key, each record goes to the partition of its key, and records without a key are spread over all partitions. If the topic is partitioned by client, name a partition. Each partition of a source topic has its own directory, so import them one after another.",
     "Unless you set --skip-damaged, the import stops at the first corrupt record, after appending the records before it.",
-    "Imported records get new offsets and append times, so their times to live start again. Settings, consumer groups, producers, fencing tokens and the headers proglog-id and proglog-writer are not imported. To preserve all of these, use `proglog backup --from-dir` and `proglog restore` instead.",
+    "Imported records get new offsets and append times, but keys that expire keep their deadlines. Settings, consumer groups, producers, fencing tokens and the headers proglog-id and proglog-writer are not imported. To preserve all of these, use `proglog backup --from-dir` and `proglog restore` instead.",
     "HTTP streams keep their data, their closed state and their producers, but get new offsets. No other client may append to TOPIC while streams are being imported.",
     "You can import a corrupt topic while its server is running. If the server appends to the directory during the import, the command exits with code 1. To copy a topic that is in service, use `proglog consume` and `proglog produce`.",
   ],
@@ -300,7 +300,9 @@ async function openTopicLog(
         this.droppedCount += 1;
         return undefined;
       }
-      if (!findAnyCopy(record.body, 0, record.body.length, found)) return record;
+      const { body, appendTimeUs } = record;
+      if (!findAnyCopy(body, 0, body.length, found))
+        return { body: erased.deadlines.translate(body, offset, appendTimeUs), appendTimeUs };
       // The target makes its own copies of delayed records.
       if (found.start < record.body.length && found.originalOffset < this.start)
         this.orphanCount += 1;

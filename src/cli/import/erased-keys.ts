@@ -23,6 +23,7 @@ import {
   type TombstoneRange,
 } from "../../topics/state/erasure-point.ts";
 import type { PartitionState } from "../../topics/state/partition-state.ts";
+import { ImportedDeadlines } from "./deadlines.ts";
 
 /** The tombstones in [from, before) erase the earlier records of their keys. */
 interface PendingErasure extends TombstoneRange {
@@ -66,6 +67,8 @@ function deletingRangeOf({ state, decidedEnd }: ErasingRange): TombstoneRange {
 }
 
 export class ErasedKeys {
+  /** They are found in the same scan. */
+  readonly deadlines = new ImportedDeadlines();
   readonly #tombstones = new LatestOffsets(Number.POSITIVE_INFINITY, 0);
   readonly #superseding = new LatestOffsets(Number.POSITIVE_INFINITY, 0);
   /** The tombstones that erase their keys, whether or not an erasure has covered them. */
@@ -82,7 +85,7 @@ export class ErasedKeys {
     const deleting = deletingRangeOf(range);
     // The files may also have records that the checkpoint does not know.
     const isPlain = state?.delays.isUnused && erasingRangeOf(state).before === 0;
-    const first = isPlain ? state.nextOffset : 0;
+    const first = isPlain ? (state.deadlines?.firstOffset ?? state.nextOffset) : 0;
     for (let next = Math.max(range.start, first); next < end;) {
       try {
         for await (const { offset, data } of log.scan(toOffset(next))) {
@@ -91,6 +94,7 @@ export class ErasedKeys {
           if (record.kind === "record" && !range.isAborted(offset)) {
             if (offset >= range.from) erased.#note(record.body, offset, range);
             erased.#noteEnding(record.body, offset, deleting);
+            if (offset < range.decidedEnd) erased.deadlines.note(record.body, offset);
           }
           next = offset + 1;
         }

@@ -9,6 +9,8 @@ import { LineError } from "./line-splitter.ts";
 export interface ParsedRecord extends Partial<RecordMeta> {
   readonly value: Uint8Array;
   readonly id?: string;
+  /** The deadline of the record that this one copies, in milliseconds since 1970. */
+  readonly expiryMs?: number;
 }
 
 export interface ParserOutput {

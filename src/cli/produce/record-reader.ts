@@ -8,6 +8,7 @@ import { idOfRecord } from "../../topics/definitions/names.ts";
 import { parseJsonRecord } from "../record-formats.ts";
 import { countRecords } from "../results.ts";
 import type { OptionFields } from "./batch-options.ts";
+import { CopiedDeadlines } from "./copied-deadlines.ts";
 import { CopiedHeaders } from "./copied-headers.ts";
 import { FormatWatch } from "./format-watch.ts";
 import { afterMarks } from "./input-encoding.ts";
@@ -63,6 +64,7 @@ export class RecordReader {
   readonly #parser: InputParser;
   readonly #watch: FormatWatch | undefined;
   readonly #copied = new CopiedHeaders();
+  readonly #deadlines = new CopiedDeadlines();
   #written: WrittenKeys | undefined;
   /** False if the user has asked for the bytes of each line as they are. */
   readonly #dropsMarks: boolean;
@@ -106,11 +108,16 @@ export class RecordReader {
   async end(): Promise<void> {
     await this.#watch?.end();
     await this.#parser.end();
+    for (const key of this.#deadlines.overdueKeys()) {
+      const frame = encodeFrame({ key, headers: [], isDeletion: true, erases: false });
+      await this.#sink.add({ frame, key, bytes: key, start: 0, end: 0, options: undefined });
+    }
   }
 
   /** What the user should know about the records that were read. */
   get notices(): string[] {
     const { isAtEnd, isWithin } = this.#carriageReturns;
+    const { overdueCount } = this.#deadlines;
     return [
       isWithin && this.#sink.recordCount() === 1
         ? `${this.#source} is a single line that contains carriage returns, so it became one record. If they are line endings, convert them: tr '\\r' '\\n'`
@@ -118,6 +125,7 @@ export class RecordReader {
           `The first line of ${this.#source} ends with a carriage return (a Windows line ending), which was kept as part of the record`,
       this.#keylessCount > 0 && `The key was empty in ${countRecords(this.#keylessCount)}`,
       this.#copied.notice,
+      overdueCount > 0 && `Added ${countRecords(overdueCount)} to delete expired keys`,
     ].filter((notice) => typeof notice === "string");
   }
 
@@ -167,7 +175,9 @@ export class RecordReader {
     if (this.#flags.hasKeyField && key.length === 0) this.#keylessCount += 1;
     if (record.isDeletion) this.hasTombstone = true;
     const own = record.headers && this.#copied.split(record.headers);
-    const frame = this.#frameOf({ ...record, key, headers: own?.headers ?? this.#flags.headers });
+    const headers = own?.headers ?? this.#flags.headers;
+    const ttlMs = this.#deadlines.ttlMsOf(record, key);
+    const frame = this.#frameOf({ ...record, key, headers, ttlMs });
     const ownId = this.#deletesWritten(record, key) ? (id ?? "") : id;
     const options = ownId === undefined ? own?.options : { ...own?.options, id: ownId };
     return this.#add(frame, key, value, 0, value.length, options);
