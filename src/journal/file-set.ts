@@ -141,6 +141,11 @@ export class FileSet {
     return isFitting && this.#end(bytes) + this.#reserveBytes <= allocatedBytes;
   }
 
+  /** The disk space for a new file and its first growth. */
+  get newFileBytes(): number {
+    return 2 * Math.min(this.#allocator.aheadBytes, this.#options.fileBytes);
+  }
+
   get hasSpareReserve(): boolean {
     return this.#end(this.#reserveBytes / 2) <= this.current.allocatedBytes;
   }

@@ -277,6 +277,11 @@ export class Journal {
     return await this.#orFail(this.#files.deleteRetired());
   }
 
+  /** The disk space that {@link deleteRetiredFiles} needs until it has deleted the files. */
+  replacementBytes(replicaIds: readonly number[]): number {
+    return replicaIds.reduce((sum, id) => sum + this.liveBytes(id), this.#files.newFileBytes);
+  }
+
   async #orFail(job: Promise<boolean>): Promise<boolean> {
     try {
       return await job;

@@ -223,6 +223,14 @@ export class ImmediateErasure {
     throw new ProglogError("NOT_LEADER", message, { metadata: { topic: entry.name } });
   }
 
+  #describe(nodeId: string): string {
+    const { directory, purge, server, space } = this.#parts.node;
+    if (directory.isUp(nodeId) === false) return `${nodeId} (down)`;
+    const isShort =
+      space.roomBytesOf(nodeId) <= 0 || (nodeId === server.nodeId && purge.lacksSpace);
+    return isShort ? `${nodeId} (too little free disk space)` : nodeId;
+  }
+
   #pending(waitingFor: Cause): ProglogError {
     const { id, name: topic } = this.#replica.entry;
     const unfinishedIds = waitingFor === "servers" ? this.#unfinishedIds() : [];
@@ -230,7 +238,7 @@ export class ImmediateErasure {
     const servers = nodeIds.sort().join(",");
     const { group = "", jobId = "" } = (waitingFor === "job" && this.#job) || {};
     const details: Partial<Record<Cause, string>> = {
-      servers: ` ${nodeIds.length === 1 ? "server" : "servers"} ${nodeIds.join(", ")}`,
+      servers: ` ${nodeIds.length === 1 ? "server" : "servers"} ${nodeIds.map((one) => this.#describe(one)).join(", ")}`,
       job: `, which must run or be canceled first: ${printJob({ group, jobId })}`,
     };
     return new ProglogError(

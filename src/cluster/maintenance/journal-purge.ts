@@ -76,7 +76,9 @@ interface PurgeParts {
   readonly stopping: AbortSignal;
 }
 
-const HURRY_PAUSE_MS = 20;
+/** The hurried tasks visit all replicas, so the pause between their runs grows with the number of those. */
+const HURRY_PAUSE_MS_MIN = 20;
+const HURRY_PAUSE_MS_PER_REPLICA = 0.25;
 
 /** The partitions of one call share a purge, if they rewrite their files within this time. */
 const GATHERING_MS_MAX = 2_000;
@@ -84,12 +86,15 @@ const GATHERING_MS_MAX = 2_000;
 export class JournalPurge {
   /** The number of finished purges. */
   count = 0;
+  /** Whether the last attempt to replace the files has found too little disk space. */
+  lacksSpace = false;
   readonly #context: NodeContext;
   readonly #parts: PurgeParts;
   readonly #purged = new WeakMap<LocalReplica, Purged>();
   /** The replicas for which a caller waits, with its `WantedErasure.index`. */
   readonly #hurried = new Map<LocalReplica, number>();
   #hurriedMs = Number.NEGATIVE_INFINITY;
+  #hurryPauseMs = HURRY_PAUSE_MS_MIN;
   /** Since when a purge has waited for other replicas to rewrite their files. */
   #gatheringMs: number | undefined;
   readonly #schedule: PurgeSchedule;
@@ -138,9 +143,9 @@ export class JournalPurge {
     const lacksTrimmed = replica.machine.trimmedEraser.request(index);
     if (isPurged && isRewritten && lacksTrimmed && !this.#hasRemoved(replica, index)) return true;
     this.#hurried.set(replica, Math.max(index, this.#hurried.get(replica) ?? 0));
-    // Each of these tasks visits all replicas, and many callers ask at once. They all ask again.
+    // Many callers ask at once, and they all ask again.
     const nowMs = this.#context.clock.monotonicMs();
-    if (nowMs - this.#hurriedMs < HURRY_PAUSE_MS) return false;
+    if (nowMs - this.#hurriedMs < this.#hurryPauseMs) return false;
     this.#hurriedMs = nowMs;
     this.#parts.hurry();
     return false;
@@ -178,6 +183,7 @@ export class JournalPurge {
     for (const replica of this.#hurried.keys())
       if (replica.checkpointer.isStopped) this.#hurried.delete(replica);
     const replicas = [...this.#parts.replicaIndex.using("compaction"), ...this.#hurried.keys()];
+    this.#hurryPauseMs = Math.max(HURRY_PAUSE_MS_MIN, HURRY_PAUSE_MS_PER_REPLICA * replicas.length);
     const pending = [...new Set(replicas)].filter((replica) =>
       errors.isolate(replica.entry.id, () => this.#isPending(replica)),
     );
@@ -208,7 +214,7 @@ export class JournalPurge {
     const { isRemovalDue } = this.#schedule;
     const due = new Set(pending.filter((replica) => this.isDue(replica)));
     if ((due.size === 0 && !isRemovalDue) || this.#isGathering()) return undefined;
-    await this.#requireSpace();
+    await this.#requireSpace(new Set(pending));
     const purge = this.#newPurge();
     const drop = ({ checkpointer }: LocalReplica, index: number) =>
       checkpointer.dropEntriesThrough(index);
@@ -294,13 +300,19 @@ export class JournalPurge {
     if (!isDeleted) throw postponed("an old file is still in use, or the disk is full");
   }
 
-  /** A purge gives up the space that the journal has allocated, which is what keeps a full disk writable. */
-  async #requireSpace(): Promise<void> {
+  /** The journal cannot return to a retired file, so the new one must fit. @param dropped their entries are not copied */
+  async #requireSpace(dropped: ReadonlySet<LocalReplica>): Promise<void> {
     const { fs, journal, settings } = this.#context;
+    const { replicas } = this.#parts;
     const { freeBytes = Number.POSITIVE_INFINITY } = (await fs.space()) ?? {};
-    const neededBytes = 2 * settings.journalFileBytes;
-    if (this.#parts.replicas.isDiskFull || journal.isOutOfSpace || freeBytes < neededBytes)
-      throw postponed(`the disk must have at least ${neededBytes} bytes free`);
+    let neededBytes = 2 * settings.journalFileBytes;
+    if (freeBytes < neededBytes) {
+      const copied = new Set(replicas.checkpointers().map(({ replicaId }) => replicaId));
+      for (const { checkpointer } of dropped) copied.delete(checkpointer.replicaId);
+      neededBytes = Math.min(neededBytes, journal.replacementBytes([...copied]));
+    }
+    this.lacksSpace = replicas.isDiskFull || journal.isOutOfSpace || freeBytes < neededBytes;
+    if (this.lacksSpace) throw postponed(`the disk must have at least ${neededBytes} bytes free`);
   }
 
   /** Whether the replica has rewritten its own files, and waits for a purge. */

@@ -83,6 +83,7 @@ test("a stopped replica keeps no erased record in its leader's journal, and eras
   await append(cluster, "ann");
   await cluster.clock.advance(LAG_MS);
   assert.deepEqual([filesWith(cluster, "a"), await rewritingIds(cluster)], [[], [id]]);
+  await assert.rejects(eraseAtOnce(cluster), { message: new RegExp(`server ${id} \\(down\\)$`) });
   await cluster.start("c", OPTIONS);
   await cluster.clock.advance(LAG_MS);
   assert.deepEqual([filesWith(cluster, "c"), await rewritingIds(cluster)], [[], []]);
@@ -197,6 +198,21 @@ test("a caller that waits has the files of a busy journal replaced", async (t) =
   await append(cluster, "ann");
   await eraseAtOnce(cluster);
   assert.deepEqual([filesWith(cluster, "a"), replacing.callCount()], [[], 1]);
+});
+
+test("a replacement needs only the space of a new file, and a caller learns that this is lacking", async (t) => {
+  const cluster = new Several();
+  t.after(() => cluster.closeAll());
+  await cluster.start("a", { settings: { ...OPTIONS.settings, journalFileBytes: 64 * MIB } });
+  await cluster.create("t", ERASING);
+  await append(cluster, "ann", "secret");
+  await append(cluster, "ann");
+  const { fs } = cluster.server("a");
+  fs.setCapacity(fs.usedBytes + 5 * MIB);
+  await assert.rejects(eraseAtOnce(cluster), { message: /\(too little free disk space\)$/ });
+  fs.setCapacity(fs.usedBytes + 10 * MIB);
+  await eraseAtOnce(cluster);
+  assert.deepEqual(filesWith(cluster, "a"), []);
 });
 
 test("the erasures of an idle server share a purge", async (t) => {
