@@ -12,6 +12,7 @@ import { ERASE_AUTO, ERASE_OFF, ERASE_ON } from "../base/setting-definitions.ts"
 import { printNames } from "../base/text.ts";
 import { MIB } from "../base/units.ts";
 import type { Replica } from "../raft/replica.ts";
+import type { ProposeOptions } from "../raft/state-machine.ts";
 import { KeptBatch } from "../storage/batches/kept-batch.ts";
 import { ENVELOPE_BYTES_MAX } from "../storage/frame.ts";
 import { RECORD_BYTES_MAX } from "../storage/scan.ts";
@@ -334,7 +335,7 @@ export class PartitionHandle implements Partition {
     const batch = { records: encodeRecords(fields), unchanged, mayHaveTtl: false, isOwn: true };
     const sender = { writer: SERVER_WRITER, usesStreamRecords: true };
     try {
-      await this.#append(batch, undefined, { sender });
+      await this.#append(batch, undefined, { sender, usesHeadroom: true });
       return true;
     } catch (thrown) {
       if (hasReason(thrown, "KEY_CHANGED") || hasReason(thrown, "CONDITION_EXPIRED")) return false;
@@ -583,8 +584,10 @@ export class PartitionHandle implements Partition {
     });
   }
 
-  #proposeAppend(command: ProposedAppend, bytes: number, { caller, span }: Appending) {
-    const proposed = this.#raft.propose(command, { bytes, caller, span });
+  #proposeAppend(command: ProposedAppend, bytes: number, options: Appending) {
+    const { caller, span, usesHeadroom } = options;
+    const headroomBytes = usesHeadroom ? bytes : undefined;
+    const proposed = this.#raft.propose(command, { bytes, caller, span, headroomBytes });
     // A delivery that a consumer group proposes now can share the append's entry, if the records are deliverable at once.
     if (!command.annotations?.dueTimes.length && command.transaction === undefined)
       this.groups.appending(command.records);
@@ -799,7 +802,7 @@ export class PartitionHandle implements Partition {
       postponed.length + released.length > 0 || deferredFrom < endOffset
         ? { kind: "erase-keys-except", ...step }
         : { kind: isAll ? "erase-keys" : "erase-marked-keys", endOffset };
-    await this.#propose(command, "compacted");
+    await this.#propose(command, "compacted", { headroomBytes: 0 });
   }
 
   /** Begins the retention of these tombstones. */
@@ -868,7 +871,7 @@ export class PartitionHandle implements Partition {
   async #propose<K extends CommandOutcome["kind"]>(
     command: ProposedCommand,
     kind: K,
-    options: { readonly caller?: Waiting["caller"]; readonly makesRoom?: boolean } = {},
+    options: Pick<ProposeOptions, "caller" | "makesRoom" | "headroomBytes"> = {},
   ): Promise<Extract<CommandOutcome, { readonly kind: K }>> {
     const outcome = await this.#raft.propose(command, { bytes: PROPOSAL_BYTES, ...options });
     if (outcome.kind !== kind) throw this.#refused(outcome);

@@ -155,6 +155,8 @@ export interface Appending extends Waiting {
     | undefined;
   /** The owner of the producer's ID (`producers/producer-owners.ts`); undefined for the IDs that callers with `produce` share. */
   readonly owner?: string | undefined;
+  /** The batch has only the server's own tombstones. Their erasure frees space, so they may use the headroom (ADR 101). */
+  readonly usesHeadroom?: boolean;
 }
 
 /** See `AddPartitionsRequest` in topic_service.proto. */
@@ -393,7 +395,7 @@ export interface Partition extends PartitionView {
   readonly mayHideHistories: boolean;
   /** From this offset on, tombstones may wait for a deadline that one of `DeleteKeys` would not have. It may be infinite. */
   readonly deferrableFrom: number;
-  readonly deletions: Pick<RunningDeletions, "begin" | "end">;
+  readonly deletions: Pick<RunningDeletions, "begin" | "end" | "leaveToErasure">;
   /** Has the trimmed and aborted records erased by the deadline of a deletion, because no list shows their keys. */
   noteDeletion(waiting?: Waiting): Promise<void>;
   /** Whether a tombstone from `offset` on waits to erase each of the keys. */

@@ -186,7 +186,7 @@ export class FakeTopic implements Partition {
   readonly erasedKeysOffset = 0;
   readonly mayHideHistories = false;
   readonly deferrableFrom = Number.POSITIVE_INFINITY;
-  readonly deletions = { begin() {}, end() {} };
+  readonly deletions = { begin() {}, end() {}, leaveToErasure() {} };
   readonly noteDeletion = async () => {};
   readonly findDeletedSince = async (keys: readonly Uint8Array[]) => keys.map(() => false);
 

@@ -56,6 +56,8 @@ interface Planning {
   readonly remnants: StreamRemnants;
   /** The result of the last search for held tombstones, by their offsets. */
   holders: ReadonlyMap<number, HoldingJob>;
+  /** The `RunningDeletions.uncanceledEnd` of that search. If it has risen since, the jobs may hold nothing any more. */
+  uncanceledEnd?: number;
   /** That search may take longer than a round. */
   proposing: Promise<Hold | undefined> | undefined;
   /** The `coveredCountOf` up to which the other replicas have rewritten their files and purged their journals, by their IDs. */
@@ -147,7 +149,9 @@ export class KeyErasurePlanner {
 
   /** The unfinished job for which the tombstone is known to wait. */
   holderOf(replica: LocalReplica, tombstone: number): HoldingJob | undefined {
-    const job = this.#knownOf(replica).planning.holders.get(tombstone);
+    const { holders, uncanceledEnd } = this.#knownOf(replica).planning;
+    if (uncanceledEnd !== replica.handle.deletions.uncanceledEnd) return undefined;
+    const job = holders.get(tombstone);
     return job && isHolding(replica.handle.groups.led, job) ? job : undefined;
   }
 
@@ -248,9 +252,10 @@ export class KeyErasurePlanner {
     const whole = scope === "all" ? step : await this.#deferring(machine, step);
     if (whole === UNKNOWN) return "index";
     const postponedMax = this.#node.hasLevel(LEVELS.heldErasure) ? POSTPONED_TOMBSTONES_MAX : 0;
-    const held = new HeldTombstones(handle.groups.led, postponedMax);
+    const { uncanceledEnd } = handle.deletions;
+    const held = new HeldTombstones(handle.groups.led, postponedMax, uncanceledEnd);
     await held.search(last, keyErasureAfter(last, whole, 0));
-    this.#knownOf(replica).planning.holders = held.jobs;
+    Object.assign(this.#knownOf(replica).planning, { holders: held.jobs, uncanceledEnd });
     if (held.limit <= first) return "job";
     const endOffset = Math.min(end, held.limit);
     if (!isOutOfSpace && !(await this.#archived.confirm(replica, state.startOffset, endOffset)))

@@ -23,7 +23,7 @@ export async function deleteKeys(
   try {
     await handle.produce(
       { records, unchanged: { keys, since } },
-      { sender: { writer: SERVER_WRITER } },
+      { sender: { writer: SERVER_WRITER }, usesHeadroom: true },
     );
     return true;
   } catch (thrown) {

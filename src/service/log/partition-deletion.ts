@@ -4,6 +4,7 @@ import { LEVELS } from "../../base/features.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
 import { ERASE_OFF } from "../../base/setting-definitions.ts";
+import { waitFor } from "../../base/wait.ts";
 import { erasureOff } from "../../topics/definitions/errors.ts";
 import { CAUSE_DELETE_KEYS } from "../../topics/records/deletion-cause.ts";
 import { checkKeyBelongs } from "../../topics/records/partitioning.ts";
@@ -23,6 +24,10 @@ import {
 } from "./deletion-tally.ts";
 import { requireCommitted } from "./stable-offset.ts";
 import { workEndMs } from "./work-time.ts";
+
+/** How long the jobs that cannot be canceled wait for their erasure. It normally begins within a second. */
+const ERASURE_WAIT_MS = 1_000;
+const ERASURE_WAITS_MAX = 10;
 
 export class PartitionDeletion {
   readonly #node: NodeSource;
@@ -148,12 +153,37 @@ export class PartitionDeletion {
     const size = { byteCount: records.bytes.length, recordCount: records.count };
     checkBatchSize(size, context.server.limits);
     this.#topic.deletions.begin(this.#request.selector.key, this.#topic.status().logEndOffset);
+    const options = { caller: context, span: context.span, sender: context };
     await this.#topic
-      .produce({ records }, { caller: context, span: context.span, sender: context })
+      .produce({ records }, { ...options, usesHeadroom: this.#erasesAtOnce })
       .catch((thrown: unknown) => this.#writeFailed(thrown));
   }
 
+  get #erasesAtOnce(): boolean {
+    return !this.#tally.keepsHistory && this.#node.view.access.featureLevel >= LEVELS.deletionCause;
+  }
+
+  /** If the partition has no room for more cancellations, it repeats the step until the erasure has removed the other jobs. */
   async #cancelJobs(): Promise<Place> {
+    const context = this.#context;
+    const { named, selector } = this.#request;
+    for (let waitCount = 0; ; waitCount += 1) {
+      try {
+        return await this.#cancelSomeJobs();
+      } catch (thrown) {
+        if (!hasReason(thrown, "JOB_CHANGES_FULL") || !this.#erasesAtOnce) throw thrown;
+        this.#topic.deletions.leaveToErasure(selector.key, this.#place.endOffset);
+        if (waitCount === ERASURE_WAITS_MAX) throw thrown;
+      }
+      const { clock, draining } = context.server;
+      if (clock.monotonicMs() + ERASURE_WAIT_MS >= workEndMs(context))
+        throw outOfTime(named, context);
+      await waitFor(clock, ERASURE_WAIT_MS, context, draining);
+      if (context.reason !== undefined) throw context.reason;
+    }
+  }
+
+  async #cancelSomeJobs(): Promise<Place> {
     const place = this.#place;
     const { selector, validateOnly } = this.#request;
     const call = {

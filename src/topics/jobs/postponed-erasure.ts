@@ -18,6 +18,7 @@ import { oldestPassedOf } from "../groups/dead-letters/retention.ts";
 import { isCanceled, isUnfinished } from "../groups/jobs/progress.ts";
 import { oldestOpenOf } from "../groups/lag.ts";
 import type { Lane } from "../groups/lane.ts";
+import { IN_FLIGHT } from "../groups/open-record.ts";
 import type { GroupState } from "../groups/state.ts";
 import { copiesOf, recordsOfKey } from "../keys/key-format.ts";
 import { ALWAYS_WAIT, UNKNOWN } from "../keys/key-query.ts";
@@ -50,6 +51,8 @@ interface GroupJob {
   readonly offset: number;
   /** It is undefined if the record is corrupt. */
   readonly lane: Lane | undefined;
+  /** See `RunningDeletions.uncanceledEnd`. */
+  readonly mustRun: boolean;
 }
 
 /** A group that holds retention, as of the beginning of a search. Until it is moved, it only finishes jobs. */
@@ -87,11 +90,16 @@ export function isHolding(groups: LedGroups, job: HoldingJob): boolean {
   }
   const { group, state, offset, lane } = job;
   if (!groups.isCurrent(group, state) || state.settings.holdsRetention !== 1) return false;
+  if (job.mustRun) return isRunning(state, offset);
   const isLeft =
     lane === undefined
       ? offset >= oldestPassedOf(state) || state.recordAt(offset) !== undefined
       : isUnfinished(state, offset, lane);
   return isLeft && !isCanceled(state, offset);
+}
+
+function isRunning(state: GroupState, offset: number): boolean {
+  return state.recordAt(offset)?.status === IN_FLIGHT;
 }
 
 /** One search among the tombstones that an erasure would add to the last one. */
@@ -104,8 +112,11 @@ export class HeldTombstones {
   readonly #holders: readonly Holder[];
   readonly #oldestOpen: number;
   readonly #postponedMax: number;
+  #uncanceledEnd: number;
 
-  constructor(groups: LedGroups, postponedMax: number) {
+  /** @param uncanceledEnd see `RunningDeletions` */
+  constructor(groups: LedGroups, postponedMax: number, uncanceledEnd = 0) {
+    this.#uncanceledEnd = uncanceledEnd;
     this.#groups = groups;
     this.#holders = holdersOf(groups);
     const oldestOpen = this.#holders.map(({ state }) => oldestOpenOf(state));
@@ -130,6 +141,7 @@ export class HeldTombstones {
     const { endOffset: before, markedFrom, deferredFrom } = wanted;
     const { postponed = [] } = last;
     const newFrom = addedFrom(last, wanted);
+    this.#uncanceledEnd = Math.min(this.#uncanceledEnd, before);
     await this.#searchByKey(postponed);
     for (let from = Math.max(newFrom, this.#oldestOpen); from < Math.min(before, this.limit);) {
       const range = { from, before, markedFrom, deferredFrom, postponed };
@@ -162,6 +174,7 @@ export class HeldTombstones {
   /** The first unfinished job of the key below `before`. It is the one that blocks the others. */
   async #findJob(key: Uint8Array, before: number): Promise<HoldingJob | undefined> {
     const { keys, state } = this.#groups.replica;
+    const mustRun = await this.#isLeftToErasure(key, before);
     for (let from = Math.max(this.#oldestOpen, state.startOffset); from < before;) {
       const query = { from, before, newestFirst: false, max: STEP_MAX };
       const { offsets, resumeOffset, indexing } = await keys.find(recordsOfKey(key), query);
@@ -170,18 +183,25 @@ export class HeldTombstones {
           mayHaveDeadlines(state) && state.delays.originals.mayHaveBetween(offset, offset + 1);
         const delayed = isDelayed ? await this.#delayedJobAt(offset, key) : undefined;
         if (delayed !== undefined) return delayed;
-        if (!this.#mayBeUnfinished(offset)) continue;
+        if (mustRun ? !this.#isRunning(offset) : !this.#mayBeUnfinished(offset)) continue;
         // The index also lists the records that are gone, and those that no group gets.
         const limits = { recordsMax: 1, bytesMax: KIB, endOffset: offset + 1 };
         const run = await ifSound(this.#read(offset, limits));
         if (run !== undefined && (run.count === 0 || run.offsets[0] !== offset)) continue;
-        const job = this.#jobAt(offset, run, 0);
+        const job = this.#jobAt(offset, run, 0, mustRun);
         if (job !== undefined) return job;
       }
       await indexing;
       from = Math.max(resumeOffset, state.startOffset);
     }
     return undefined;
+  }
+
+  /** Whether this tombstone or a later one is that of a `DeleteKeys` that could not cancel all its jobs. */
+  async #isLeftToErasure(key: Uint8Array, tombstone: number): Promise<boolean> {
+    if (tombstone >= this.#uncanceledEnd) return false;
+    const requested = { from: tombstone, before: this.#uncanceledEnd, deferredFrom: 0 };
+    return typeof (await this.#groups.replica.tombstones.lastOf(key, requested)) === "number";
   }
 
   async #delayedJobAt(offset: number, key: Uint8Array): Promise<DelayedJob | undefined> {
@@ -222,22 +242,26 @@ export class HeldTombstones {
   async #searchRun(run: RecordRun, range: TombstoneRange): Promise<void> {
     const { replica } = this.#groups;
     const key: RecordKey = { start: 0, end: 0, isDeletion: false };
-    const found: { readonly job: HoldingJob; readonly key: Uint8Array }[] = [];
+    const found: { readonly job: HoldingJob; readonly key: Uint8Array; readonly at: number }[] = [];
     for (let at = 0; at < run.count; at += 1) {
       const job = this.#jobAt(elementAt(run.offsets, at), run, at);
       if (job && findKey(run.bytes, elementAt(run.starts, at), elementAt(run.ends, at), key))
-        found.push({ job, key: run.bytes.subarray(key.start, key.end) });
+        found.push({ job, key: run.bytes.subarray(key.start, key.end), at });
     }
     const keys = spansOf(found.map((one) => one.key));
     const afters = found.map(() => range.from - 1);
     const hasTombstone = await replica.tombstones.follow(keys, afters, range);
-    for (const { job, key } of found.filter((_, at) => hasTombstone[at])) {
+    for (const { job, key, at } of found.filter((_, index) => hasTombstone[index])) {
       const appended = (await appendedOffsetOf(replica, job.offset)) ?? job.offset;
       const from = Math.max(range.from, appended + 1);
       for (let before = Math.min(range.before, this.limit); ;) {
         const last = await replica.tombstones.lastOf(key, { ...range, from, before });
         if (last === undefined || last === UNKNOWN) break;
-        this.#hold(last, job);
+        // An erasure does not reach kept jobs.
+        const isLeft =
+          job.offset >= replica.state.startOffset && (await this.#isLeftToErasure(key, last));
+        const holder = isLeft ? this.#jobAt(job.offset, run, at, true) : job;
+        if (holder !== undefined) this.#hold(last, holder);
         before = last;
       }
     }
@@ -253,6 +277,10 @@ export class HeldTombstones {
     }
   }
 
+  #isRunning(offset: number): boolean {
+    return this.#holders.some(({ state }) => isRunning(state, offset));
+  }
+
   /** False only if all groups have finished the record. It needs no read. */
   #mayBeUnfinished(offset: number): boolean {
     return this.#holders.some(
@@ -262,14 +290,19 @@ export class HeldTombstones {
   }
 
   /** @param run has the record at index `at`, unless that is corrupt */
-  #jobAt(offset: number, run: RecordRun | undefined, at: number): HoldingJob | undefined {
+  #jobAt(
+    offset: number,
+    run: RecordRun | undefined,
+    at: number,
+    mustRun = false,
+  ): HoldingJob | undefined {
     const key: RecordKey = { start: 0, end: 0, isDeletion: false };
     if (run) findKey(run.bytes, elementAt(run.starts, at), elementAt(run.ends, at), key);
     for (const { name, state } of this.#holders) {
       // The later tombstone replaces one that has not been delivered.
       if (key.isDeletion && state.recordAt(offset) === undefined) continue;
       const lane = run && laneReader(state.settings.order, 1)(run, at);
-      const job = { group: name, state, offset, lane };
+      const job = { group: name, state, offset, lane, mustRun };
       if (isHolding(this.#groups, job)) return job;
     }
     return undefined;

@@ -9,6 +9,8 @@ const HOLD_MS_MAX = 10_000;
  * waits for them. Otherwise a job would only be skipped, without being counted, and a running one would not be told.
  */
 export class RunningDeletions {
+  /** Only a running job holds a requested tombstone below this offset. The erasure removes the other jobs of its key. */
+  uncanceledEnd = 0;
   readonly #clock: Clock;
   /** By the hash of the key or prefix, oldest first. */
   readonly #holds = new Map<number, { readonly from: number; readonly untilMs: number }>();
@@ -33,6 +35,12 @@ export class RunningDeletions {
 
   end(key: Uint8Array): void {
     this.#holds.delete(toNumber(hashOfKey(key)));
+  }
+
+  /** The call has no room to cancel all the jobs that its tombstones below `before` follow. */
+  leaveToErasure(key: Uint8Array, before: number): void {
+    this.end(key);
+    this.uncanceledEnd = Math.max(this.uncanceledEnd, before);
   }
 
   #dropExpired(): void {

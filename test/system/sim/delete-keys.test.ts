@@ -9,6 +9,7 @@ import { test } from "node:test";
 import { createClient } from "@connectrpc/connect";
 import { elementAt } from "../../../src/base/errors.ts";
 import { failureOf } from "../../../src/cli/client/failure.ts";
+import { StateMemory } from "../../../src/cluster/memory/state-memory.ts";
 import { Action } from "../../../src/gen/proglog/v1/access_service_pb.ts";
 import { Outcome } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
@@ -142,6 +143,30 @@ test("the jobs before an earlier tombstone are canceled in all groups, and a rea
     const ofModel = await queue.work(Outcome.DONE, "model");
     assert.deepEqual([...new Set(ofModel)].sort(), ["ann/1", "ann/2", "bob", "bob=old"]);
   }));
+
+test("the erasure removes the jobs for whose cancellations there is no memory", (t) => {
+  t.mock.method(StateMemory.prototype, "admitJobChange", () => false);
+  return simulated(1, 3, async (world) => {
+    const { groups, log } = world.rpc;
+    const queue = await createQueue(world);
+    await queue.append(["ann/running=1"]);
+    const { deliveryId } = await queue.receive();
+    await queue.append(["ann/due=1"], 1n);
+    await queue.append(["ann/delayed=1"], 30n);
+    await queue.append(["ann/old=1", "ann/old", "ann/queued=1", "ann/running=2", "bob=1"]);
+    await world.sleep(1_500);
+    await failsWith(log.deleteKeys(ANN, { timeoutMs: 20_000 }), "JOB_CHANGES_FULL");
+    const { records } = await log.consume({ ...TOPIC, start: { case: "offset", value: 0n } });
+    assert.equal(text(records[0]?.record?.key), "ann/running");
+
+    const settlements = [{ deliveryId, offsets: [0n], outcome: Outcome.FAILED }];
+    await groups.settle({ ...QUEUE, member: "m", settlements });
+    await log.deleteKeys(ANN, { timeoutMs: 20_000 });
+    assert.deepEqual(await queue.work(), ["bob=1"]);
+    await world.sleep(60_000);
+    assert.deepEqual(await queue.work(), []);
+  });
+});
 
 test("a dead letter that retention has passed is canceled and erased, and holds nothing", () =>
   simulated(3, 3, async (world) => {
