@@ -7,6 +7,7 @@ import { gapsIn } from "../../storage/gaps.ts";
 import type { Log } from "../../storage/log.ts";
 import { expandRuns } from "../../storage/peer-frames.ts";
 import { keysErasedIn } from "../../topics/erasure/sent-progress.ts";
+import { tombstonesIn } from "../../topics/erasure/tombstone-rule.ts";
 import type { RecordRepair } from "../../topics/reading/reader.ts";
 import { repeatedFrom } from "../../topics/state/erasure-point.ts";
 import type { NodeContext } from "../context.ts";
@@ -215,17 +216,28 @@ export class ReplicaRepair implements RecordRepair {
     const onPiece = ({ progress }: StoredFrames) => {
       peersErasedOffset = Math.min(peersErasedOffset, keysErasedIn(progress, point));
     };
+    // The peer may still have tombstones that have left here. The cleaner would not look for them again.
+    const tombstones = new Set<number>();
+    const sources = this.#sources;
     await log.repairSegment(toOffset(offset), {
       // A snapshot that is being sent may begin before a later trim.
       neededFrom: raft.sentSnapshots.isIdle ? machine.state.startOffset : 0,
-      isRemoved: (at) => state.transactions.isErased(at),
+      isRemoved: (at) => state.transactions.isErased(at) || tombstones.has(at),
       get hasErasedKeys() {
         const sentOffset = Math.min(peersErasedOffset, repeatedFrom(point, state.keyErasure));
         const ownOffset = Math.max(1, log.compacted?.keysErasedOffset ?? 0);
         return state.keyErasure.endOffset > 0 && sentOffset < ownOffset;
       },
       mayReplace: () => machine.mayReplaceFiles && isSameErasure(),
-      copy: (firstOffset, endOffset) => this.#sources.copy({ firstOffset, endOffset }, onPiece),
+      async *copy(firstOffset, endOffset) {
+        for await (const piece of sources.copy({ firstOffset, endOffset }, onPiece)) {
+          const { removed } = state.tombstoneRemoval;
+          const ownOffset = log.compacted?.keysErasedOffset ?? 0;
+          const before = Math.min(removed.before, ownOffset, peersErasedOffset);
+          for (const at of tombstonesIn(piece, { ...removed, from: 0, before })) tombstones.add(at);
+          yield piece;
+        }
+      },
     });
     // Until a checkpoint has the new files, a crash undoes the repair, and no snapshot can be installed.
     this.#context.listener.checkpointWanted(replicaId);

@@ -1,5 +1,7 @@
+import { newEnvelope, readHead } from "../../storage/frame.ts";
+import type { StoredFrames } from "../../storage/frame-run.ts";
 import { NOT_COMPACTED } from "../../storage/log-types.ts";
-import type { Pass } from "../cleanup/pass.ts";
+import type { Pass, VisitRecord } from "../cleanup/pass.ts";
 import type { Rule, Sweep } from "../cleanup/rule.ts";
 import type { KeyIndex } from "../keys/key-index.ts";
 import { ALWAYS_WAIT, UNKNOWN } from "../keys/key-query.ts";
@@ -78,10 +80,26 @@ export class TombstoneRule implements Rule {
         else candidates.push([offset, from]);
       }
     }
-    const key: RecordKey = { start: 0, end: 0, isDeletion: false };
-    return await pass.select(candidates, (bytes, start, end, offset) => {
-      if (!findKey(bytes, start, end, key) || !key.isDeletion) return false;
-      return isOfKind(range, offset, bytes, start, end) && !isPostponed(range, offset);
-    });
+    return await pass.select(candidates, tombstoneTestOf(range));
   }
+}
+
+/** The offsets of the tombstones of `range` in a peer's frames, among which is no batch frame. */
+export function* tombstonesIn({ firstOffset, frames }: StoredFrames, range: TombstoneRange) {
+  const [envelope, isTombstone] = [newEnvelope(), tombstoneTestOf(range)];
+  let offset = firstOffset;
+  for (const data of frames) {
+    readHead(data, 0, data.length, envelope);
+    if (envelope.isRecord && isTombstone(data, envelope.bodyAt, data.length, offset)) yield offset;
+    offset += envelope.count;
+  }
+}
+
+function tombstoneTestOf(range: TombstoneRange): VisitRecord<boolean> {
+  const key: RecordKey = { start: 0, end: 0, isDeletion: false };
+  return (bytes, start, end, offset) => {
+    if (offset < range.from || offset >= range.before || isPostponed(range, offset)) return false;
+    if (!findKey(bytes, start, end, key) || !key.isDeletion) return false;
+    return isOfKind(range, offset, bytes, start, end);
+  };
 }
