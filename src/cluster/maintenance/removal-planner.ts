@@ -148,7 +148,9 @@ export class RemovalPlanner {
         (await reports.haveReached(topic, "cleanOffset", cleanOffset));
       return { cleanOffset, removedTombstonesEnd: isClean ? cleanOffset : removedTombstonesEnd };
     }
-    const hasTombstones = compactor.done.tombstoneCount > 0 && endOffset > cleanOffset;
+    // Readers have that mark as their clean offset, although it does not cover the tombstones that erase nothing.
+    const knownOffset = Math.max(cleanOffset, replica.state.tombstoneRemoval.erased.mark);
+    const hasTombstones = compactor.done.tombstoneCount > 0 && endOffset > knownOffset;
     const isClean = hasTombstones && (await reports.haveReached(topic, "cleanOffset", endOffset));
     return { cleanOffset: isClean ? endOffset : cleanOffset, removedTombstonesEnd };
   }

@@ -6,6 +6,7 @@ import { backUpTopic } from "../../../src/archive/upload.ts";
 import { LEVEL_FLOOR } from "../../../src/base/features.ts";
 import { ERASE_ON } from "../../../src/base/setting-definitions.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
+import { DeletionWatch } from "../../../src/service/log/deletion-watch.ts";
 import { CHECKPOINT_NAME, ERASED_NAME } from "../../../src/storage/layout.ts";
 import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import type { RecordSource } from "../../../src/topics/records/reads.ts";
@@ -43,6 +44,15 @@ async function start(t: TestContext, serverCount: 1 | 3, settings: TopicSettings
   return {
     cluster,
     topic,
+    machine: (name = "a") =>
+      cluster.node(name).work.replicas.get(cluster.topicId("t"))?.machine ?? assert.fail(name),
+    /** Damages the first record of server `a`, and repairs it. */
+    async repair() {
+      const [path = ""] = cluster.files("a", "t").filter((one) => one.endsWith(".log"));
+      await cluster.damage("a", path, 14, 4);
+      const replica = cluster.node("a").work.replicas.get(cluster.topicId("t"));
+      assert.ok(replica && (await cluster.run(replica.machine.repair(0))));
+    },
     /** @param texts `key=value`, or a key alone for a tombstone */
     append(texts: string, rest: Partial<ProduceBatch> = {}) {
       const parts = texts.split(" ").map((one) => one.split("="));
@@ -193,4 +203,39 @@ test("readers are still told after the checkpoint is lost", async (t) => {
   await cluster.leads("t");
   assert.equal(await after(0), "bob=1 cy=1");
   assert.equal(topic().tombstoneBounds.removedTombstonesEnd, 3);
+});
+
+test("a repair takes no removed tombstone from a peer that still has it", async (t) => {
+  const { append, after, machine, repair } = await start(t, 3);
+  await append("bob=1 ann=1 ann");
+  await append("row", KAFKA);
+  assert.equal(await after(RETENTION_MS - 1_000), "bob=1 ann=deleted row=deleted");
+  for (const name of ["b", "c"]) t.mock.method(machine(name).cleaner, "pass", async () => false);
+  assert.equal(await after(WHOLE_MS), "bob=1 row=deleted");
+  await repair();
+  assert.equal(await after(3_000), "bob=1 row=deleted");
+});
+
+test("a repair passes the gap of a tombstone that only its peers have removed", async (t) => {
+  const { append, after, machine, repair } = await start(t, 3);
+  await append("bob=1 ann=1 ann");
+  assert.equal(await after(RETENTION_MS - 1_000), "bob=1 ann=deleted");
+  t.mock.method(machine().cleaner, "pass", async () => false);
+  assert.equal(await after(WHOLE_MS, "b"), "bob=1");
+  await repair();
+  assert.equal(await after(0), "bob=1");
+});
+
+test("a reader that pauses while compaction is turned on misses no null value", async (t) => {
+  const { append, after, topic, update } = await start(t, 1);
+  await append("row=1 row", KAFKA);
+  await append("ann=1 ann");
+  assert.equal(await after(WHOLE_MS), "row=1 row=deleted");
+  const paused = new DeletionWatch(topic(), { start: undefined, cleanOffset: 0 }, 0);
+  await update({ compaction: 1, conflictWindowRecords: 1 });
+  assert.equal(await after(WHOLE_MS), "row=deleted");
+  paused.check(1);
+  await append("bob=1 cy=1");
+  assert.equal(await after(WHOLE_MS), "bob=1 cy=1");
+  assert.throws(() => paused.check(1), { reason: "DELETIONS_MISSED" });
 });
