@@ -390,6 +390,25 @@ test("a trim waits until the replicas have erased the copy that follows a tombst
   assert.ok(NAMES.every((name) => !isStored(cluster, name, "secret")));
 });
 
+test("retention waits for that erasure too, and then continues", async (t) => {
+  const cluster = await start(t, { compactionMaxLagMs: LAG_MS, maxSegmentRecords: 2 });
+  await append(cluster, ["ann=secret"], { options: [{ index: 0, delayMs: 1_000 }] });
+  await append(cluster, ["ann"]);
+  await cluster.clock.advance(2_000);
+  await append(cluster, [`bob=${"-".repeat(1_000)}`]);
+  const isDue = t.mock.getter(KeyEraser.prototype, "isDue", () => false);
+  await cluster.run((await cluster.leads("t")).node.topics.update("t", ERASING, []));
+  await cluster.clock.advance(3 * LAG_MS);
+  const { topics } = (await cluster.leads("t")).node;
+  await cluster.run(topics.update("t", { retentionBytes: 1_000 }, []));
+  await cluster.clock.advance(LAG_MS);
+  assert.equal(topics.topic("t").status().firstOffset, 0);
+  isDue.mock.restore();
+  await cluster.clock.advance(LAG_MS);
+  assert.ok(NAMES.every((name) => !isStored(cluster, name, "secret")));
+  assert.equal(topics.topic("t").status().firstOffset, 2);
+});
+
 for (const [name, compactionKeyBytesMax] of [
   ["in memory", 1_000_000],
   ["on disk", 1],
