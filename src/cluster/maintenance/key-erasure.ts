@@ -62,6 +62,8 @@ interface Planning {
   proposing: Promise<Hold | undefined> | undefined;
   /** The `coveredCountOf` up to which the other replicas have rewritten their files and purged their journals, by their IDs. */
   readonly reached: Map<number, number>;
+  /** The erasure whose jobs are being canceled. If that takes several rounds, the later erasures must not restart it. */
+  canceling?: KeyErasure | undefined;
   /** The log says that a job makes an erasure late. */
   isReported?: boolean;
 }
@@ -99,13 +101,16 @@ export class KeyErasurePlanner {
     const isOnTime = !isOn || (await this.#proposeIfDue(replica, reports));
     await planLeftovers(replica, this.#node.clock.wallUs());
     await this.#reportLate(replica);
-    const { point, planning } = this.#knownOf(replica);
+    const { point: latest, planning } = this.#knownOf(replica);
+    const point = planning.canceling ?? latest;
     // The cancellations make the replicas purge their journals again.
-    if (!(await this.cancelJobs(replica, point))) return isOnTime;
+    planning.canceling = (await this.cancelJobs(replica, point)) ? undefined : point;
+    if (planning.canceling !== undefined) return isOnTime;
     for (const replicaId of this.#unfinishedOthers(replica)) {
       const report = await reports.compactedOf(replica.entry.id, replicaId);
       const isOutdated = widens(point, replica.machine.state.keyErasure);
-      if (!isOutdated) planning.reached.set(replicaId, report?.keysErasedOffset ?? 0);
+      const count = Math.min(report?.keysErasedOffset ?? 0, coveredCountOf(point));
+      if (!isOutdated) planning.reached.set(replicaId, count);
     }
     return isOnTime;
   }
@@ -119,6 +124,7 @@ export class KeyErasurePlanner {
   noteFinished(replica: LocalReplica, point: KeyErasure, replicaIds: Iterable<number>): void {
     const known = this.#knownOf(replica);
     if (known.point !== point) return;
+    known.planning.canceling = undefined;
     for (const id of replicaIds) known.planning.reached.set(id, coveredCountOf(point));
   }
 

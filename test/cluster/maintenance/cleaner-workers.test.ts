@@ -3,6 +3,7 @@ import { type TestContext, test } from "node:test";
 import { KIB, MIB } from "../../../src/base/units.ts";
 import { waitFor } from "../../../src/base/wait.ts";
 import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
+import { ErasedJobs } from "../../../src/topics/jobs/erased-jobs.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { readToEnd } from "../../support/topic-reads.ts";
 import { toBody } from "../../topics/cleanup/mirror.ts";
@@ -107,6 +108,26 @@ test("continuous erasures share their checkpoints if those are large, unless a c
   purge.finish({ ...wanted, partitionId: entry.id, replicaId: entry.replicaId });
   await cluster.clock.advance(1_000);
   assert.equal(isStored("t", "secret"), false);
+});
+
+test("an erasure counts as finished although later ones keep the search of the dead letters busy", async (t) => {
+  const { cluster, replicaOf, erase } = await start(t, ["a", "b", "c"]);
+  await cluster.create("t", ERASING);
+  await cluster.until(() => cluster.isReplicated("t"));
+  await cluster.lead("t", "a");
+  // A search of more than 1,000 dead letters takes several rounds.
+  const begun = new Set<object>();
+  t.mock.method(ErasedJobs.prototype, "cancelSome", async (point: object) => {
+    const isFinished = begun.has(point);
+    begun.add(point);
+    return isFinished;
+  });
+  for (let count = 0; count < 16; count += 1) {
+    await erase("t", "ann");
+    await cluster.clock.advance(500);
+  }
+  const { keyErasure } = cluster.node("a").work.retention;
+  assert.equal(keyErasure.haveErasedBelow(replicaOf("t"), 1), true);
 });
 
 test("a nearly full disk frees the segments whose records are erased", async (t) => {
