@@ -50,7 +50,7 @@ const TOPIC = "t";
 const RECORDS_PER_USER = 20;
 const BATCH_RECORDS = 1_000;
 const LIVE_KEYS = 20;
-const LISTS = 20;
+const LISTS = 1_000;
 const PARTITIONS = 30;
 const LOAD_RECORDS = 100;
 const WAIT_SECONDS_MAX = 1_800;
@@ -228,13 +228,22 @@ async function listAfterExpiry(subject: Subject): Promise<void> {
   const list = async () => {
     await subject.settle();
     const before = readBytesOf(subject.server.pid);
+    const timesMs: number[] = [];
     for (let count = 0; count < LISTS; count += 1) {
+      const startMs = performance.now();
       const { records } = await log.listKeys({ topic: TOPIC, keyPrefix: encodeText("k/") });
       if (records.length !== LIVE_KEYS) throw new Error(`Listed ${records.length} keys`);
+      timesMs.push(performance.now() - startMs);
     }
-    return Math.round((readBytesOf(subject.server.pid) - before) / LISTS);
+    const readBytes = Math.round((readBytesOf(subject.server.pid) - before) / LISTS);
+    return {
+      readBytes,
+      medianMs: rounded(timesMs.sort((one, other) => one - other)[LISTS / 2] ?? 0),
+    };
   };
-  const aloneReadBytes = await list();
+  // The first turn warms the code up.
+  await list();
+  const alone = await list();
   await subject.fill(keyCount, (at) => ({
     key: keyOf(at + 1 + Math.floor(at / (spacing - 1))),
     value: SMALL_VALUE,
@@ -245,9 +254,10 @@ async function listAfterExpiry(subject: Subject): Promise<void> {
     const { records } = await log.consume({ topic: TOPIC, maxRecords: LIVE_KEYS + 1 });
     return records.length === LIVE_KEYS;
   });
-  const readBytes = await list();
-  const ratio = rounded(readBytes / aloneReadBytes);
-  print({ what: "list", keys: keyCount, aloneReadBytes, readBytes, ratio });
+  const after = await list();
+  // The first lists are served from memory, so the bytes cannot be compared.
+  const ratio = rounded(after.medianMs / alone.medianMs);
+  print({ what: "list", keys: keyCount, alone, after, ratio });
 }
 
 /** What runs beside the appends, and the pause after each call. */
