@@ -3,7 +3,7 @@ import { makeRandom } from "../../../../../src/testing/random.ts";
 import { SimFileSystem } from "../../../../../src/testing/sim-file-system.ts";
 import type { ActorContext, Feature } from "../actor-context.ts";
 import { type CommandResult, proglog } from "../command-line.ts";
-import { findDifference } from "../compare.ts";
+import { findDifference, latestByKey } from "../compare.ts";
 import { describe, type Entry, type Moment, type TopicHistory } from "../history.ts";
 import { simulateDirectory } from "../process.ts";
 import { createTopic, STANDING_TOPICS, STREAM_TOPIC, tidyTopics } from "../topics.ts";
@@ -131,11 +131,14 @@ function findImportDifference(
   const offsets = new Set(kept.map(({ offset }) => offset));
   // An import leaves out the canceled jobs, and the histories of deleted keys even before their erasure.
   const isDropped = (one: Entry) => source.mayBeCanceled(one) || source.mayBeHidden(one);
-  kept.push(
-    ...source
-      .between(firstOffset, endOffset)
-      .filter((one) => !offsets.has(one.offset) && isDropped(one)),
-  );
+  const all = source.between(firstOffset, endOffset);
+  const latest = latestByKey(all);
+  // Once its tombstone has left, the history of a key must count as removed, and not as dropped.
+  const hasLeft = ({ key }: Entry) => {
+    const last = latest.get(key);
+    return last !== undefined && !offsets.has(last.offset) && source.mayHaveLeft(last);
+  };
+  kept.push(...all.filter((one) => !offsets.has(one.offset) && isDropped(one) && !hasLeft(one)));
   kept.sort((left, right) => left.offset - right.offset);
   return findDifference(source, kept, { firstOffset, endOffset, isStored: true });
 }
