@@ -1,6 +1,5 @@
 import { ByteWriter } from "../base/bytes.ts";
 import { assert, hasReason, isFatal, ProglogError, withOutcome } from "../base/errors.ts";
-import { LEVELS, needLevel } from "../base/features.ts";
 import { forEachOf } from "../base/for-each.ts";
 import { topicIdsOf } from "../base/generations.ts";
 import { topicOfName } from "../base/partitions.ts";
@@ -35,7 +34,7 @@ import {
 import type { PartitionHandle } from "../topics/partition-handle.ts";
 import { partitionOf, withLayout } from "../topics/records/partitioning.ts";
 import type { Waiting } from "../topics/records/reads.ts";
-import { needLevelOfSettings } from "../topics/state/levels.ts";
+import { needLevelOfSettings, withStorableKeyTtl } from "../topics/state/levels.ts";
 import type {
   DeletedTopic,
   Growth,
@@ -104,9 +103,8 @@ export class TopicRegistry implements Topics {
   ): Promise<TopicInfo> {
     checkTopicName(name);
 
-    const given = { ...initial, ...TOPIC_SETTING_TABLE.check(settings) };
-    if (given.keyTtlMs !== undefined)
-      needLevel(this.#node.hasLevel, LEVELS.keyExpiry, "set key-ttl");
+    const own = withStorableKeyTtl(this.#node.hasLevel, TOPIC_SETTING_TABLE.check(settings));
+    const given = { ...initial, ...own };
     needLevelOfSettings(this.#node.hasLevel, given);
     const isPartitioned = (given.partitions ?? 1) > 1;
     const checked = isPartitioned ? given : TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS);

@@ -98,6 +98,7 @@ import {
   withPromise,
 } from "./state/erasure-point.ts";
 import { mayHaveLeftovers } from "./state/leftovers.ts";
+import { withStorableKeyTtl } from "./state/levels.ts";
 import type { CommandOutcome } from "./state/partition-state.ts";
 import { hasArchivedName } from "./state/restore-point.ts";
 import type { ErasedTombstones } from "./state/tombstone-removal.ts";
@@ -837,9 +838,12 @@ export class PartitionHandle implements Partition {
   }
 
   /** Changes settings, which the caller has checked; see `Topics.update`. */
-  async update(changes: TopicSettings, cleared: readonly StoredSettingName[]): Promise<TopicInfo> {
-    if (changes.keyTtlMs !== undefined || cleared.includes("keyTtlMs"))
-      needLevel(this.#hasLevel, LEVELS.keyExpiry, "set key-ttl");
+  async update(given: TopicSettings, names: readonly StoredSettingName[]): Promise<TopicInfo> {
+    // A server may learn of the level late, and must then not ignore a change of a stored value.
+    if (this.#replica.state.settings.keyTtlMs !== undefined)
+      needLevel(this.#hasLevel, LEVELS.keyExpiry, "change a topic with key-ttl");
+    const changes = withStorableKeyTtl(this.#hasLevel, given);
+    const cleared = names.filter((name) => name !== "keyTtlMs" || this.#hasLevel(LEVELS.keyExpiry));
     const [stamping, expiring] = [changes.stampWriter ?? 0, changes.keyTtlMs ? 1 : 0];
     this.#keyTtlUpdates += expiring;
     this.#stampingUpdates += stamping;

@@ -75,6 +75,17 @@ export function needLevelOfSettings(hasLevel: HasLevel, settings: TopicSettings)
     needLevel(hasLevel, LEVELS.removedTombstones, "restore a topic that removes its tombstones");
 }
 
+/**
+ * Below its feature level, `key-ttl` cannot be stored. Its default is omitted, so that a client can send back the effective settings.
+ * @throws FEATURE_LEVEL_LOW for any other value
+ */
+export function withStorableKeyTtl(hasLevel: HasLevel, settings: TopicSettings): TopicSettings {
+  if (settings.keyTtlMs) needLevel(hasLevel, LEVELS.keyExpiry, "set key-ttl");
+  if (hasLevel(LEVELS.keyExpiry)) return settings;
+  const { keyTtlMs: _, ...others } = settings;
+  return others;
+}
+
 /** Refuses an archived state that a server of the previous release could not read. @throws FEATURE_LEVEL_LOW */
 export function needLevelOfState(hasLevel: HasLevel, archived: PartitionState): void {
   needLevelOfSettings(hasLevel, archived.settings);
