@@ -32,7 +32,7 @@ import {
   VARINT,
   varintValue,
 } from "../../storage/record-fields.ts";
-import { type DeletionCause, RECORD_DELETION_CAUSE_TAG } from "./deletion-cause.ts";
+import { CAUSE_EXPIRY, type DeletionCause, RECORD_DELETION_CAUSE_TAG } from "./deletion-cause.ts";
 import { isClosedHeader } from "./stream-records.ts";
 import { findTtlFault } from "./ttl.ts";
 
@@ -372,7 +372,8 @@ function findFault(
       checked.ttlCount += 1;
       hasTtl = true;
     } else if (kind === "record" && number === RECORD_DELETION_CAUSE_NUMBER) {
-      fault = HAS_SERVER_HEADER;
+      const isKnown = varintValue(bytes, field.start, at) <= CAUSE_EXPIRY;
+      fault = isKnown ? HAS_SERVER_HEADER : "its deletion_cause has an unknown value";
     } else if (kind === "header" && number === HEADER_NAME_NUMBER) {
       fault = findNameFault(bytes, field.start, at);
     }

@@ -140,7 +140,8 @@ const FAULTS: readonly (readonly [string, readonly number[]])[] = [
   ["field 7 of a record is malformed or truncated", [0x3f]],
   ["field 4 of a record is malformed or truncated", [0x20, ...Array(10).fill(0x80), 1]],
   ["field 4 of a record is malformed or truncated", [0x20, ...Array(9).fill(0xff), 2]],
-  ["field 1701 of a record is reserved for later versions of proglog", [0xa8, 0x6a, 1]],
+  ["field 1703 of a record is reserved for later versions of proglog", [0xb8, 0x6a, 1]],
+  ["its deletion_cause has an unknown value", [0xb0, 0x6a, 3]],
   ["field 1799 of a header is reserved for later versions of proglog", [0x1a, 3, 0xba, 0x70, 0]],
   ["field 2 of a header is malformed or truncated", [0x1a, 3, 0x12, 2, 1, 9]],
   ["field 1 of a header has the wrong wire type", [0x1a, 2, 0x08, 1]],
@@ -198,8 +199,8 @@ test("a record on disk keeps the fields that this server does not know", async (
 
 test("an append refuses a reserved field, but a stored record that has one stays readable", async (t) => {
   const server = await startNodeApi(t);
-  // The value 5, and field 1701.
-  const sent = Uint8Array.from([0x12, 1, 5, 0xaa, 0x6a, 1, 255]);
+  // The value 5, and field 1703.
+  const sent = Uint8Array.from([0x12, 1, 5, 0xba, 0x6a, 1, 255]);
   const record = fromBinary(RecordSchema, sent);
   const { log, transport } = clientsOf(server.port);
   const batch = { topic: "default", records: [record] };
