@@ -60,7 +60,7 @@ export class DeletionWatch {
     const { firstOffset, nextOffset } = this.#topic.status();
     throw new ProglogError(
       "DELETIONS_MISSED",
-      `Cannot read topic "${name}" from offset ${offset}: tombstones below offset ${removedTombstonesEnd} have been removed, so the reader may have missed deletions. A reader that continues must pass the cursor or the clean_offset of its last response`,
+      `Cannot read topic "${name}" from offset ${offset}: tombstones below offset ${removedTombstonesEnd} have been removed, so the reader may have missed deletions`,
       { metadata: { offset, marksBefore: removedTombstonesEnd, firstOffset, nextOffset } },
     );
   }
