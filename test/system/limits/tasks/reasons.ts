@@ -13,6 +13,8 @@ export const TASKS_WITHOUT_ROW: Readonly<Record<string, readonly string[]>> = {
     ["sample the load", "sample the lag of groups"],
   "It checks a fixed number of keys at a time, and its timers count in the memory of the key index.":
     ["expire keys"],
+  "It searches the key index for a fixed number of partitions at a time, and keeps a bounded list of tombstones.":
+    ["begin requested erasures"],
   "It reads a megabyte at a time, in turn with the other reads of backlogs, and keeps a bounded set of ranges.":
     ["skip the tombstones of queues"],
   "It reads the last record of one segment at a time, and keeps a sum for each consumer group.": [
