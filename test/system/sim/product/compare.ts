@@ -66,13 +66,15 @@ export function findDifference(
   const missing = between(firstOffset, endOffset).filter(
     (entry) => !offsets.has(entry.offset) && !((key ?? prefix) !== "" && topic.mayBeHidden(entry)),
   );
+  const canceled = new Set(missing.filter((entry) => !isStored && topic.mayBeCanceled(entry)));
   const lost = missing.find(
-    (entry) => !topic.mayBeRemoved(entry, compactedTo) && (isStored || !topic.mayBeCanceled(entry)),
+    (entry) => !topic.mayBeRemoved(entry, compactedTo) && !canceled.has(entry),
   );
   if (lost !== undefined) return `${describe(lost)} is missing`;
 
   const latest = latestByKey([...between(heldFrom, firstOffset), ...read]);
-  const expected = latestByKey(between(heldFrom, compactedTo));
+  // A canceled record that readers skip replaces no value. A tombstone before it must still arrive.
+  const expected = latestByKey(between(heldFrom, compactedTo).filter((one) => !canceled.has(one)));
   for (const tombstone of missing.filter((entry) => expected.get(entry.key) === entry)) {
     const kept = latest.get(tombstone.key);
     if (kept === undefined || kept.isDeletion) continue;
