@@ -207,8 +207,9 @@ export class Reads {
     let keptCount = 0;
     for (let offset = found; offset < end; offset += 1) {
       const record = history.at(offset);
-      if (record && isVisible(record) && !history.mayLack(record, replica.machine.state))
-        keptCount += 1;
+      // Reads of the whole topic may skip canceled records.
+      if (record === undefined || !isVisible(record) || history.isCanceled(record)) continue;
+      if (!history.mayLack(record, replica.machine.state)) keptCount += 1;
     }
     this.#cluster.violations.expect(
       keptCount <= count,
