@@ -313,8 +313,9 @@ class SettingsActor implements Actor {
     for (const machine of cluster.machines) {
       const replica = cluster.nodeOf(machine)?.work.replicas.get(topic.id)?.machine;
       if (replica === undefined) continue;
-      // An erasure needs the index.
-      if (replica.keys.isWanted !== (keyIndex === KEY_INDEX_ON || erasesKeys(replica.state)))
+      // An erasure needs the index, and so does a topic that has ever had a deadline.
+      const isNeeded = erasesKeys(replica.state) || replica.state.deadlines !== undefined;
+      if (replica.keys.isWanted !== (keyIndex === KEY_INDEX_ON || isNeeded))
         world.report(`${machine.name} ignores the setting keyIndex of ${topic}`);
     }
   }
