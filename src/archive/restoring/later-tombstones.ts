@@ -12,7 +12,9 @@ import { missedTombstones } from "./missed-tombstones.ts";
 import type { LaterTombstone, TombstoneSearch } from "./tombstone-search.ts";
 
 /** Yields the tombstones of one block at a time. @throws ARCHIVE_DAMAGED, and what the store throws */
-export async function* laterTombstones(search: TombstoneSearch): AsyncGenerator<LaterTombstone[]> {
+export async function* laterTombstones(
+  search: TombstoneSearch,
+): AsyncGenerator<Iterable<LaterTombstone>> {
   yield* tombstonesIn(search, false);
   for (const archive of (await search.openSuccessors?.()) ?? [])
     yield* tombstonesIn({ ...search, archive }, true);
@@ -21,7 +23,7 @@ export async function* laterTombstones(search: TombstoneSearch): AsyncGenerator<
 async function* tombstonesIn(
   search: TombstoneSearch,
   isSuccessor: boolean,
-): AsyncGenerator<LaterTombstone[]> {
+): AsyncGenerator<Iterable<LaterTombstone>> {
   const { archive, plan, untilUs = plan.state.timeUs } = search;
   const { head } = archive;
   if (head?.state === undefined) return;
@@ -31,10 +33,11 @@ async function* tombstonesIn(
     // After a topic has lost its end or was restored, other records have those offsets, and only their times show that they are later.
     const isOwn = !isSuccessor && life === ownLife;
     const from = isOwn ? Math.min(endOffset, omitted?.nextFrom(0) ?? endOffset) : 0;
-    for await (const missed of missedTombstones(search, life, end))
-      yield missed.map(({ timeUs, ...one }) =>
-        isOwn || timeUs <= untilUs ? one : { ...one, endOffset },
-      );
+    yield* missedTombstones(search, {
+      life,
+      erasingEnd: end,
+      endOffsetOf: ({ after, timeUs }) => (isOwn || timeUs <= untilUs ? after + 1 : endOffset),
+    });
     const to = life === head.life ? end : Number.POSITIVE_INFINITY;
     for await (const { block, first, end: last } of readLife(search, life, from, to)) {
       const { bytes, starts, ends, offsets, appendTimesUs, count } = block;

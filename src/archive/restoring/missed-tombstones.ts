@@ -1,9 +1,11 @@
 /*
  * Finds the deletions whose tombstones came and left between two backups. The second backup has then renewed the archive, and
- * only an erasure removes a record that compaction has not reached. So each record that it lacks stands for a tombstone.
+ * lacks all records that the first one has of such a key. A key that has lost only some of them has lost them to corruption.
  */
 
 import { elementAt, hasReason } from "../../base/errors.ts";
+import { MIB } from "../../base/units.ts";
+import { ABSENT, LatestOffsets } from "../../topics/cleanup/latest-offsets.ts";
 import type { RecordKey } from "../../topics/records/key-hash.ts";
 import { findErasable, NOT_ERASABLE } from "../../topics/state/erasure-point.ts";
 import { orderOf } from "../format/compacted-ranges.ts";
@@ -11,17 +13,31 @@ import type { ArchivedPart } from "../format/heads.ts";
 import { type PartReader, readSlices, type Slice, within } from "../format/slices.ts";
 import type { LaterTombstone, TombstoneSearch } from "./tombstone-search.ts";
 
-interface MissedTombstone extends LaterTombstone {
-  /** The append time of the erased record. */
+/** If the keys of the missing records need more memory, the later upload is read once for each part of them. */
+const KEY_BYTES_MAX = 16 * MIB;
+
+interface MissingRecord {
+  readonly bytes: Uint8Array;
+  readonly key: RecordKey;
+  /** See `findErasable`. */
+  readonly after: number;
   readonly timeUs: number;
 }
 
-/** @param erasingEnd no tombstone from this offset on erases @throws as `laterTombstones` */
+/** One life of a topic, as a restore sees it. */
+interface SearchedLife {
+  readonly life: number;
+  /** No tombstone from this offset on erases. */
+  readonly erasingEnd: number;
+  /** The `LaterTombstone.endOffset` of a tombstone that has erased this record. */
+  endOffsetOf(record: MissingRecord): number;
+}
+
+/** @throws as `laterTombstones` */
 export async function* missedTombstones(
   search: TombstoneSearch,
-  life: number,
-  erasingEnd: number,
-): AsyncGenerator<MissedTombstone[]> {
+  { life, erasingEnd, endOffsetOf }: SearchedLife,
+): AsyncGenerator<Iterable<LaterTombstone>> {
   const { archive, plan } = search;
   const { head, heads } = archive;
   if (head?.state === undefined || heads.newest === undefined) return;
@@ -30,6 +46,7 @@ export async function* missedTombstones(
   if (isOwn && plan.slices.every(({ part }) => present.has(part.sha256))) return;
   const { compactedTo } = orderOf(head.state.bytes, head.state.nextOffset);
   const uploads = head.earlier.filter((records) => (records.life ?? 0) === life);
+  const keys = new LatestOffsets(KEY_BYTES_MAX, 0);
   for (const [at, older] of uploads.entries()) {
     const newer = uploads[at + 1] ?? (head.life === life ? heads.newest : undefined);
     if (newer === undefined || Math.min(newer.marksBefore, erasingEnd) <= older.nextOffset)
@@ -37,18 +54,16 @@ export async function* missedTombstones(
     if (compactedTo > 0 && older.timeUs >= plan.state.timeUs) search.onMissed();
     const onDamaged = (_list: ArchivedPart, damage: unknown) => tolerate(search, damage);
     const kept = await archive.readLists(newer, onDamaged);
-    const unchanged = new Set(kept.map(({ sha256 }) => sha256));
     const slices = kept.map((part) => ({ part, first: part.first, end: part.end }));
-    for (const part of await archive.readLists(older, onDamaged)) {
-      if (unchanged.has(part.sha256)) continue;
-      for (const slice of within(slices, Math.max(part.first, compactedTo), part.end)) {
-        try {
-          yield* erasedIn(archive, part, slice);
-        } catch (error) {
-          tolerate(search, error);
-        }
+    const replaced = await archive.readLists(older, onDamaged);
+    for await (const records of missingFrom(search, replaced, slices, compactedTo)) {
+      for (const record of records) {
+        const { bytes, key } = record;
+        keys.set(bytes, key, Math.max(keys.get(bytes, key), endOffsetOf(record)));
       }
+      if (keys.isFull) yield* vanishedAmong(keys, search, slices, older.nextOffset);
     }
+    if (keys.count > 0) yield* vanishedAmong(keys, search, slices, older.nextOffset);
   }
 }
 
@@ -57,12 +72,58 @@ function tolerate({ onDamage }: TombstoneSearch, error: unknown): void {
   onDamage(error);
 }
 
-/** The records of `older` that `newer` lacks in its range. */
-async function* erasedIn(
+/** Yields a tombstone for each of the keys that has no record below `end`, and then clears the table. */
+async function* vanishedAmong(
+  keys: LatestOffsets,
+  search: TombstoneSearch,
+  slices: readonly Slice[],
+  end: number,
+): AsyncGenerator<Iterable<LaterTombstone>> {
+  const key: RecordKey = { start: 0, end: 0, isDeletion: false };
+  const blocks = readSlices(search.archive, slices, 0, end, (lost) =>
+    tolerate(search, lost.damage),
+  );
+  for await (const { block } of blocks) {
+    const { bytes, starts, ends, offsets, count } = block;
+    for (let at = 0; at < count; at += 1) {
+      const offset = elementAt(offsets, at);
+      const after = findErasable(bytes, elementAt(starts, at), elementAt(ends, at), offset, key);
+      if (after < end && keys.get(bytes, key) !== ABSENT) keys.set(bytes, key, 0);
+    }
+  }
+  yield tombstonesOf(keys);
+  keys.clear();
+}
+
+function* tombstonesOf(keys: LatestOffsets): Generator<LaterTombstone> {
+  for (const [bytes, endOffset] of keys)
+    if (endOffset > 0)
+      yield { bytes, key: { start: 0, end: bytes.length, isDeletion: true }, endOffset };
+}
+
+/** The records of `older`, from the offset `from` on, that `newer` lacks in its range. */
+async function* missingFrom(
+  search: TombstoneSearch,
+  older: readonly ArchivedPart[],
+  newer: readonly Slice[],
+  from: number,
+): AsyncGenerator<MissingRecord[]> {
+  const unchanged = new Set(newer.map(({ part }) => part.sha256));
+  for (const part of older.filter(({ sha256 }) => !unchanged.has(sha256)))
+    for (const slice of within(newer, Math.max(part.first, from), part.end)) {
+      try {
+        yield* missingIn(search.archive, part, slice);
+      } catch (error) {
+        tolerate(search, error);
+      }
+    }
+}
+
+async function* missingIn(
   archive: PartReader,
   older: ArchivedPart,
   newer: Slice,
-): AsyncGenerator<MissedTombstone[]> {
+): AsyncGenerator<MissingRecord[]> {
   const { first, end } = newer;
   const kept: number[] = [];
   for await (const { block } of readSlices(archive, [newer], first, end))
@@ -70,7 +131,7 @@ async function* erasedIn(
   let next = 0;
   for await (const { block } of readSlices(archive, [{ part: older, first, end }], first, end)) {
     const { bytes, starts, ends, offsets, appendTimesUs, count } = block;
-    const found: MissedTombstone[] = [];
+    const found: MissingRecord[] = [];
     for (let at = 0; at < count; at += 1) {
       const offset = elementAt(offsets, at);
       while ((kept[next] ?? offset) < offset) next += 1;
@@ -78,8 +139,7 @@ async function* erasedIn(
       const key: RecordKey = { start: 0, end: 0, isDeletion: false };
       const after = findErasable(bytes, elementAt(starts, at), elementAt(ends, at), offset, key);
       if (after === NOT_ERASABLE || key.isDeletion) continue;
-      const timeUs = elementAt(appendTimesUs, at);
-      found.push({ bytes, key: { ...key, isDeletion: true }, endOffset: after + 1, timeUs });
+      found.push({ bytes, key, after, timeUs: elementAt(appendTimesUs, at) });
     }
     yield found;
   }
