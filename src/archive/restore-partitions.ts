@@ -131,7 +131,14 @@ export async function restorePartitions(
 async function planPartitions(
   store: ArchiveStore,
   topic: WholeTopic,
-  { only, cut, untilUs, mayBeInexact = false, allowsMissing = false }: PartitionOptions,
+  {
+    only,
+    cut,
+    untilUs,
+    mayBeInexact = false,
+    allowsMissing = false,
+    undoesDeletions,
+  }: PartitionOptions,
 ): Promise<FoundPartition[]> {
   const wanted = only ?? [...(topic.partitions?.keys() ?? [])];
   const opened: Omit<FoundPartition, "plan">[] = [];
@@ -141,7 +148,7 @@ async function planPartitions(
       topic.clusterId,
       ownIdOf(topic.topicId, topic.generations, partition),
     );
-    const planner = RestorePlanner.of(archive);
+    const planner = RestorePlanner.of(archive, { undoesDeletions });
     const damage = planner === undefined && !allowsMissing && (await headDamageOf(archive));
     if (damage) throw damage;
     opened.push({ partition, archive, planner });

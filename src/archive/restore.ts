@@ -51,7 +51,7 @@ export async function restoreTopic(
 ): Promise<RestoredPartition> {
   const { name = topic.name, untilUs, mayBeInexact = false } = options;
   const archive = await PartitionArchive.openToRestore(store, topic.clusterId, topic.topicId);
-  const planner = RestorePlanner.of(archive);
+  const planner = RestorePlanner.of(archive, options);
   if (planner === undefined) throw (await headDamageOf(archive)) ?? incomplete(store, topic.name);
   const planOwn = () => planner.plan(untilUs, mayBeInexact);
   const plan = await (options.cut ? planAtCut(planner, options.cut, options, planOwn) : planOwn());

@@ -5,6 +5,7 @@ import { printTime } from "../../base/units.ts";
 import type { ArchivedState } from "../format/heads.ts";
 import { type ArchivedTopic, PartitionArchive } from "../format/partition-archive.ts";
 import { CONCURRENT_PARTITIONS_MAX } from "../format/partitioned-topics.ts";
+import type { TransferOptions } from "../restoring/record-transfer.ts";
 import { type RestorePlan, RestorePlanner } from "../restoring/restore-plan.ts";
 import { withCutNumber } from "../restoring/restore-source.ts";
 import { AT_CUT, NOTHING_RESTORED } from "../restoring/transaction-cuts.ts";
@@ -51,7 +52,7 @@ export async function findInexact(
   store: ArchiveStore,
   cut: ArchivedCut,
   partitions: readonly ArchivedTopic[],
-  untilUs?: number,
+  { untilUs, undoesDeletions }: Pick<TransferOptions, "untilUs" | "undoesDeletions"> = {},
 ): Promise<string | undefined> {
   let why: string | undefined;
   await forEachOf(partitions, CONCURRENT_PARTITIONS_MAX, async (partition) => {
@@ -61,7 +62,7 @@ export async function findInexact(
       partition.clusterId,
       partition.topicId,
     );
-    const planner = RestorePlanner.of(archive);
+    const planner = RestorePlanner.of(archive, { undoesDeletions });
     try {
       if (planner !== undefined)
         await planAtCut(planner, cut, { untilUs }, () => planner.plan(untilUs));

@@ -45,7 +45,7 @@ export async function findRestorableTimes(
   cut?: ArchivedCut,
 ): Promise<RestorableTimes> {
   const archive = await PartitionArchive.openToRestore(cached(store), clusterId, topicId);
-  const planner = RestorePlanner.of(archive, "heads");
+  const planner = RestorePlanner.of(archive, { depth: "heads" });
   if (planner === undefined) return { spans: [], isLatestExact: false };
   const isIntact = ({ slices, state, startOffset, endOffset }: RestorePlan) => {
     const needed = slices.filter(({ first, end }) => first < endOffset && end > startOffset);

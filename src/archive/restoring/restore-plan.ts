@@ -55,11 +55,15 @@ type PlanEnd = Pick<RestorePlan, "state" | "endOffset" | "omitted">;
 /** When a topic was created, relative to a time; "earlier" includes that time. */
 export type Creation = "earlier" | "later" | "unknown";
 
-/**
- * "heads" plans as if all records were removed, except those next to a gap or a reset of append times. That suffices at the
- * time of a backup, whose end is known. For compacted records it assumes the worst.
- */
-type PlanDepth = "records" | "heads";
+interface PlannerOptions {
+  /**
+   * "heads" plans as if all records were removed, except those next to a gap or a reset of append times. That suffices at the
+   * time of a backup, whose end is known. For compacted records it assumes the worst.
+   */
+  readonly depth?: "records" | "heads";
+  /** The restore also needs the records of the keys that were deleted later. */
+  readonly undoesDeletions?: boolean | undefined;
+}
 
 const WITHOUT_RECORDS: PartReader = {
   readPart: async ({ first, end }) => [emptyBlock(first, end)],
@@ -77,6 +81,10 @@ interface RecordView {
   readonly compacted: readonly CompactedRange[];
   readonly marksBefore: number;
   readonly endOffset: number;
+  /** Tombstones may be missing, and nothing shows whether they have erased the records below this offset. */
+  readonly uncomparedEnd?: number;
+  /** From this offset on, the restore needs none of the records that are missing within the slices. */
+  readonly erasedFrom?: number;
 }
 
 /** A complete backup, and the head that describes it. */
@@ -107,9 +115,9 @@ interface Neighbours {
  * Finds the records that a topic had at a time, and proves that the archive has all of them.
  *
  * A topic is restored exactly when the result has every record from the topic's first offset at the last backup by then
- * to the last one that was appended by then, except for records that other restored ones supersede. That is impossible
- * when retention, a trim, compaction or an erasure removed such records before a backup read them, or when they have expired in the
- * archive.
+ * to the last one that was appended by then, except for records that other restored ones supersede, and those of erased keys.
+ * That is impossible when retention, a trim or compaction removed such records before a backup read them, or when they have expired
+ * in the archive.
  *
  * The end is found by the append times of the records alone. The time of a head only selects the state: a record that is
  * not in a head may have an earlier time than the head, because it was in flight, or because a clock was ahead.
@@ -118,6 +126,7 @@ export class RestorePlanner {
   readonly #archive: PartitionArchive;
   readonly #head: ArchiveHead;
   readonly #newest: Backup;
+  readonly #undoesDeletions: boolean;
   readonly #times: RecordTimes;
   /** Reads the records that show whether, and to when, append times were set back. */
   readonly #resetTimes: RecordTimes;
@@ -128,20 +137,21 @@ export class RestorePlanner {
     archive: PartitionArchive,
     head: ArchiveHead,
     newest: Backup,
-    depth: PlanDepth,
+    { depth = "records", undoesDeletions = false }: PlannerOptions,
   ) {
     this.#archive = archive;
     this.#head = head;
     this.#newest = newest;
+    this.#undoesDeletions = undoesDeletions;
     this.#resetTimes = new RecordTimes(archive);
     this.#times = depth === "records" ? this.#resetTimes : new RecordTimes(WITHOUT_RECORDS);
   }
 
   /** @returns undefined when the topic's first backup is incomplete */
-  static of(archive: PartitionArchive, depth: PlanDepth = "records"): RestorePlanner | undefined {
+  static of(archive: PartitionArchive, options: PlannerOptions = {}): RestorePlanner | undefined {
     const { head, heads } = archive;
     const newest = heads.newest && backupOf(heads.newest);
-    return head && newest && new RestorePlanner(archive, head, newest, depth);
+    return head && newest && new RestorePlanner(archive, head, newest, options);
   }
 
   get topic(): Pick<ArchiveHead, "topicId" | "name" | "state"> {
@@ -283,7 +293,7 @@ export class RestorePlanner {
         const view = await load();
         if (view === undefined) continue;
         this.#times.lost = [];
-        const plan = await planWith(view);
+        const plan = await planWith(this.#withoutErasures(view, neighbours));
         if (nearest === undefined || offsetsOf(plan) > offsetsOf(nearest)) nearest = plan;
         const { slices, startOffset, endOffset, flaw } = plan;
         const lost = this.#times.lost.find(
@@ -305,6 +315,20 @@ export class RestorePlanner {
     if (this.#needsDamagedHead(nearest.isAtEnd, untilUs)) throw await this.#headRefusal();
     if (damage !== undefined) throw damage;
     return nearest;
+  }
+
+  /** A restore omits the records of erased keys anyway, so it does not matter if they were erased before a backup read them. */
+  #withoutErasures(view: RecordView, { life, before }: Neighbours): RecordView {
+    const { bytes, nextOffset } = this.#newest.state;
+    const { compactedTo, inherited, keyErasure } = orderOf(bytes, nextOffset);
+    if (this.#undoesDeletions || keyErasure.endOffset === 0 || life !== this.#newest.life)
+      return view;
+    if ((before?.state.startOffset ?? 0) < (view.uncomparedEnd ?? 0)) return view;
+    const erasedFrom = Math.max(compactedTo, inherited?.end ?? 0);
+    const compacted = view.compacted
+      .filter(([first]) => first < erasedFrom)
+      .map(([first, end]) => [first, end < Infinity ? Math.min(end, erasedFrom) : end] as const);
+    return { ...view, compacted, erasedFrom };
   }
 
   /** Whether the newest head is damaged, and may have had more records of that time than the last intact one. */
@@ -702,10 +726,15 @@ export class RestorePlanner {
     return { endOffset, doubt };
   }
 
-  /** Whether a range without archived records may have had any. If a backup read it uncompacted, they were aborted. */
-  #mayLack({ slices, compacted }: RecordView, from: number, to: number): boolean {
+  /** Whether a range without archived records may have had any that are needed. If a backup read it uncompacted, they were aborted or erased. */
+  #mayLack(
+    { slices, compacted, erasedFrom = Infinity }: RecordView,
+    from: number,
+    to: number,
+  ): boolean {
     if (from >= to) return false;
-    if (this.#newest.state.transactions === undefined || wholeFrom(slices, to) > from) return true;
+    const isExplained = this.#newest.state.transactions !== undefined || from >= erasedFrom;
+    if (!isExplained || wholeFrom(slices, to) > from) return true;
     const lost = this.#times.lost.map(({ first, end }) => [first, end] as const);
     return [...compacted, ...lost].some(([first, end]) => first < to && end > from);
   }
@@ -790,6 +819,7 @@ function continued(older: RecordView, newer: RecordView | undefined): RecordView
       : older.compacted,
     marksBefore: older.marksBefore,
     endOffset,
+    uncomparedEnd: newer.marksBefore > older.endOffset ? wholeFrom(newer.slices, endOffset) : 0,
   };
 }
 

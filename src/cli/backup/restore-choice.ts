@@ -41,6 +41,7 @@ export interface RestoreRequest {
   readonly name: string | undefined;
   readonly topicId: number | undefined;
   readonly untilUs: number | undefined;
+  readonly undoesDeletions: boolean;
   readonly mayBeInexact: boolean;
   readonly allowsMissing: boolean;
 }

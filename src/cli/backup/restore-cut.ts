@@ -111,14 +111,15 @@ async function findUnavailable(
 async function findExact(
   choice: CutChoice,
   query: CutQuery,
-  { store, mayBeInexact }: ClusterRequest,
+  request: ClusterRequest,
   context: CommandContext,
 ): Promise<ArchivedCut | undefined> {
+  const { store, mayBeInexact } = request;
   const latest = await choice.findLatest(query);
   let cut = mayBeInexact ? undefined : latest;
   let firstFlaw: string | undefined;
   for (let count = 0; cut !== undefined && count < TRIED_CUTS_MAX; count += 1) {
-    const flaw = await findInexact(store, cut, query.partitions, query.untilUs).catch((error) => {
+    const flaw = await findInexact(store, cut, query.partitions, request).catch((error) => {
       // The restore of that topic reports the damage, with its remedies.
       if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
     });

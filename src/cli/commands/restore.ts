@@ -189,7 +189,6 @@ interface Request extends RestoreRequest {
   readonly isConfirmed: boolean;
   readonly addsAccess: boolean;
   readonly ignoresCuts: boolean;
-  readonly undoesDeletions: boolean;
 }
 
 async function restoreCluster(

@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import { withoutRecords } from "../../../src/archive/format/slices.ts";
 import { type RestoreOptions, restoreTopic } from "../../../src/archive/restore.ts";
 import { ERASE_AUTO } from "../../../src/base/setting-definitions.ts";
 import { DAY_MS } from "../../../src/base/units.ts";
+import { decodeBlock } from "../../../src/storage/record-block.ts";
 import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import { startNode } from "../../support/simulated/node.ts";
 import { readToEnd } from "../../support/topic-reads.ts";
@@ -93,4 +95,51 @@ test("a record that compaction has removed is restored, with a warning", async (
   const { text, notes } = await restore({ untilUs });
   assert.equal(text, "bob=1 ann=1");
   assert.match(notes.join(), /compaction removed tombstones before a backup read them/);
+});
+
+test("a record that was lost to corruption deletes no key", async (t) => {
+  const { restore, save, source } = await begin(t);
+  const untilUs = await save("bob=1", "ann=secret", "bob=2", "cy=1", "cy=2", "dan=1");
+  // `log repair --quarantine` leaves gaps, as an erasure does.
+  const { read } = source;
+  source.read = async (first, end) => {
+    const whole = await read(first, end);
+    const sliced = { bytes: whole.block, block: decodeBlock(whole.block), first, end };
+    return { ...whole, block: withoutRecords(sliced, (at) => at === 2 || at === 3).bytes };
+  };
+  await save("ann");
+  assert.equal((await restore()).text, "bob=1 cy=2 dan=1");
+  assert.equal((await restore({ untilUs })).text, "bob=1 bob=2 cy=1 cy=2 dan=1");
+});
+
+for (const [what, deletionRetentionMs] of [
+  ["has left", 2_000],
+  ["is still there", DAY_MS],
+] as const)
+  test(`a time between two backups is exact without the erased records, if their tombstone ${what}`, async (t) => {
+    const { append, clock, restore, save } = await begin(t, { deletionRetentionMs });
+    await save("ann=secret", "bob=1");
+    const times = [];
+    for (const record of ["ann=secret", "bob=2", "cy=secret", "ann", "cy", "bob=3"]) {
+      await append(record);
+      times.push(clock.wallUs());
+      await clock.advance(10);
+    }
+    await save("bob=4");
+    const texts = [];
+    for (const untilUs of times)
+      texts.push((await restore({ untilUs })).text.replaceAll(/ \w+=deleted/g, ""));
+    assert.deepEqual(texts, ["bob=1", ...Array(4).fill("bob=1 bob=2"), "bob=1 bob=2 bob=3"]);
+    const undoing = restore({ untilUs: times[1], undoesDeletions: true });
+    await assert.rejects(undoing, { reason: "ARCHIVE_INEXACT" });
+  });
+
+test("such a time is not exact if a trim hides whose tombstone has left", async (t) => {
+  const { append, clock, restore, save, topic } = await begin(t);
+  await save("ann=secret", "bob=1");
+  await append("ann", "bob=2");
+  const untilUs = clock.wallUs();
+  await topic.trim(1);
+  await save();
+  await assert.rejects(restore({ untilUs }), { reason: "ARCHIVE_INEXACT" });
 });
