@@ -363,7 +363,7 @@ export class Node implements NodeListener {
     this.#kafka = view.kafka;
     this.#freshness = view.freshness;
     this.#transactions = view.transactions;
-    this.topics = new TopicRegistry(local, view, archiver);
+    this.topics = new TopicRegistry(local, view, archiver, retention.trimHold);
     // No append is acknowledged any more.
     failure.onFirst = (reason) => {
       for (const replica of replicas.checkpointers()) replica.stop(reason);

@@ -48,7 +48,7 @@ import type {
 import type { Archiver } from "./backup/archiver.ts";
 import { ClusterBackups } from "./backup/backups.ts";
 import type { LocalNode } from "./local-node.ts";
-import { waitForTrim } from "./maintenance/trim-hold.ts";
+import type { TrimHold } from "./maintenance/trim-hold.ts";
 import type { NodeView } from "./node-view.ts";
 import { type AcceptedOutcome, foreignOutcome } from "./replicas/catalogue-replica.ts";
 import type { LocalReplica } from "./replicas/reconciler.ts";
@@ -75,8 +75,10 @@ export class TopicRegistry implements Topics {
   readonly #node: LocalNode;
   readonly #view: NodeView;
   readonly #archiver: Archiver;
+  readonly #trimHold: TrimHold;
 
-  constructor(node: LocalNode, view: NodeView, archiver: Archiver) {
+  constructor(node: LocalNode, view: NodeView, archiver: Archiver, trimHold: TrimHold) {
+    this.#trimHold = trimHold;
     this.#archiver = archiver;
     this.#node = node;
     this.#view = view;
@@ -194,7 +196,7 @@ export class TopicRegistry implements Topics {
     const topic = this.#node.replicas.find(name);
     const endMs = this.#node.clock.monotonicMs() + uploadMsMax;
     await this.#archiver.lastUploads.beforeTrim(topic, beforeOffset, uploadMsMax);
-    await waitForTrim(this.#node, topic, beforeOffset, endMs);
+    await this.#trimHold.wait(topic, beforeOffset, endMs);
   }
 
   list(options: TopicFilter): TopicPage {

@@ -203,6 +203,7 @@ export interface Topics {
   /**
    * Waits up to `uploadMsMax` for the continuous archive to get the records below the offset, if a consistent cut may need them,
    * and for the erasures that need tombstones there.
+   * @throws ERASURE_PENDING
    */
   beforeTrim(name: string, beforeOffset: number, uploadMsMax: number): Promise<void>;
   /** Topics in name order, at most `limit`. */

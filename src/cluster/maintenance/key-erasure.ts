@@ -109,8 +109,9 @@ export class KeyErasurePlanner {
     for (const replicaId of this.#unfinishedOthers(replica)) {
       const report = await reports.compactedOf(replica.entry.id, replicaId);
       const isOutdated = widens(point, replica.machine.state.keyErasure);
-      const count = Math.min(report?.keysErasedOffset ?? 0, coveredCountOf(point));
-      if (!isOutdated) planning.reached.set(replicaId, count);
+      if (report === undefined || isOutdated) continue;
+      const count = Math.min(report.keysErasedOffset ?? 0, coveredCountOf(point));
+      planning.reached.set(replicaId, count);
     }
     return isOnTime;
   }
@@ -293,9 +294,12 @@ export class KeyErasurePlanner {
     return isKept ? { ...step, isAll: false, deferredFrom } : { ...step, deferredFrom: first };
   }
 
-  /** Whether all replicas are known to have finished what the present erasure covers below `offset`. */
-  haveErasedBelow(replica: LocalReplica, offset: number): boolean {
-    return this.#rewritingNodeIds(replica, offset).length === 0;
+  /** The replicas that are not known to have finished what the present erasure covers below `before`. */
+  unfinishedIds(replica: LocalReplica, before = Infinity): number[] {
+    const wanted = wantedCountOf(replica, before);
+    const isOwnLeft = this.#node.purge.erasedOffsetOf(replica) < wanted;
+    const others = this.#unfinishedOthers(replica, wanted);
+    return isOwnLeft ? [replica.checkpointer.replicaId, ...others] : others;
   }
 
   /** Whether no replica needs the tombstones below `offset` for an erasure. */
@@ -305,7 +309,7 @@ export class KeyErasurePlanner {
       const found = await this.#findWaiting(machine, 1);
       if (found === UNKNOWN || (found[0] ?? offset) < offset) return false;
     }
-    return this.haveErasedBelow(replica, offset);
+    return this.unfinishedIds(replica, offset).length === 0;
   }
 
   /** @returns undefined unless this server leads the topic, and that erases keys or has not finished doing so */
@@ -374,13 +378,13 @@ export class KeyErasurePlanner {
     };
   }
 
-  #rewritingNodeIds(replica: LocalReplica, before = Infinity): string[] {
-    const { purge, raft, server } = this.#node;
-    const wanted = wantedCountOf(replica, before);
-    const isOwnLeft = purge.erasedOffsetOf(replica) < wanted;
-    const otherIds = this.#unfinishedOthers(replica, wanted);
-    const others = otherIds.map((id) => raft.nodeOf(replica.entry.id, id) ?? "");
-    return [...(isOwnLeft ? [server.nodeId] : []), ...others].sort();
+  #rewritingNodeIds(replica: LocalReplica): string[] {
+    const { raft, server } = this.#node;
+    const nodeOf = (id: number) =>
+      id === replica.checkpointer.replicaId ? server.nodeId : raft.nodeOf(replica.entry.id, id);
+    return this.unfinishedIds(replica)
+      .map((id) => nodeOf(id) ?? "")
+      .sort();
   }
 
   #unfinishedOthers(replica: LocalReplica, wanted = wantedCountOf(replica)): number[] {

@@ -11,6 +11,7 @@ import { type MaintenanceStep, OverdueMaintenance } from "./overdue.ts";
 import { RemovalFailures } from "./removal-failures.ts";
 import { RemovalPlanner } from "./removal-planner.ts";
 import { ReplicaReports } from "./replica-reports.ts";
+import { TrimHold } from "./trim-hold.ts";
 import { Trimmer } from "./trimmer.ts";
 
 /**
@@ -20,6 +21,7 @@ import { Trimmer } from "./trimmer.ts";
 export class Retention {
   readonly overdue: OverdueMaintenance;
   readonly keyErasure: KeyErasurePlanner;
+  readonly trimHold: TrimHold;
   readonly planner: RemovalPlanner;
   readonly workers: CleanerWorkers;
   readonly #node: LocalNode;
@@ -30,8 +32,9 @@ export class Retention {
 
   constructor(node: LocalNode, archiver: Archiver, stopping: AbortSignal) {
     this.#node = node;
-    this.#trimmer = new Trimmer(node, archiver);
     this.keyErasure = new KeyErasurePlanner(node, archiver.offsets);
+    this.trimHold = new TrimHold(node, this.keyErasure);
+    this.#trimmer = new Trimmer(node, archiver, this.trimHold);
     this.#stopping = stopping;
     // Records are removed in the round after their upload.
     const intervalsMs = 2 * (node.settings.retentionIntervalMs + (archiver.intervalMs ?? 0));

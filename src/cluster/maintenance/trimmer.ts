@@ -17,7 +17,7 @@ import type { Archiver } from "../backup/archiver.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { ReplicaReports } from "./replica-reports.ts";
-import { isTrimHeld } from "./trim-hold.ts";
+import type { TrimHold } from "./trim-hold.ts";
 
 /** Where the jobs that consumer groups keep have ended a trim. */
 interface Stop {
@@ -36,6 +36,7 @@ const OBSTACLES: Readonly<Record<Obstacle, string>> = {
 export class Trimmer {
   readonly #node: LocalNode;
   readonly #archiver: Archiver;
+  readonly #hold: TrimHold;
   /** The calls of {@link trim} that are in progress, by topic ID. */
   readonly #running = new Map<number, Promise<boolean>>();
   /** The IDs of the topics whose proposed sizes have not been applied yet. */
@@ -45,18 +46,20 @@ export class Trimmer {
   /** Those of the calls that are in progress, by topic ID. */
   readonly #stops = new Map<number, Stop>();
 
-  constructor(node: LocalNode, archiver: Archiver) {
+  constructor(node: LocalNode, archiver: Archiver, hold: TrimHold) {
     this.#node = node;
     this.#archiver = archiver;
+    this.#hold = hold;
   }
 
   /**
    * Applies retention to a topic, if this node leads it.
-   * @returns false if records are due, and none were removed because of the archive
+   * @returns false if records are due, and none were removed because of the archive or an erasure
    */
   async trim(topic: LocalReplica, reports: ReplicaReports): Promise<boolean> {
     const { entry, raft } = topic;
     if (!raft.isLeaderReady) return true;
+    this.#hold.noteAbsences(topic);
     const running =
       this.#running.get(entry.id) ??
       this.#trimByBoth(topic, reports).finally(() => {
@@ -194,7 +197,7 @@ export class Trimmer {
     const { beforeOffset, holders, stop } = trim;
     if (stop !== undefined && stop !== "paused")
       this.#stops.set(replica.entry.id, { offset: beforeOffset, stop });
-    if (!isOutOfSpace && (await isTrimHeld(this.#node, replica, beforeOffset))) return;
+    if (!isOutOfSpace && (await this.#hold.findHolders(replica, beforeOffset)).length > 0) return;
     const isDue = () => isAllowed(beforeOffset) && trim.isDue();
     if (beforeOffset <= startOffset || !isDue()) return;
     const { firstOffset } = await replica.handle.trim(beforeOffset, {}, cause, isDue, holders);

@@ -127,7 +127,7 @@ test("an erasure counts as finished although later ones keep the search of the d
     await cluster.clock.advance(500);
   }
   const { keyErasure } = cluster.node("a").work.retention;
-  assert.equal(keyErasure.haveErasedBelow(replicaOf("t"), 1), true);
+  assert.deepEqual(keyErasure.unfinishedIds(replicaOf("t"), 1), []);
 });
 
 test("a nearly full disk frees the segments whose records are erased", async (t) => {

@@ -409,6 +409,45 @@ test("retention waits for that erasure too, and then continues", async (t) => {
   assert.equal(topics.topic("t").status().firstOffset, 2);
 });
 
+/** Stops a follower that has the copy of "ann" at offset 2, after its tombstone, and lets the others erase it. */
+async function eraseWithoutFollower(t: TestContext) {
+  const cluster = await start(t, { compactionMaxLagMs: LAG_MS, maxSegmentRecords: 2 });
+  await append(cluster, ["ann=secret"], { options: [{ index: 0, delayMs: 1_000 }] });
+  await append(cluster, ["ann"]);
+  await cluster.clock.advance(2_000);
+  await append(cluster, [`bob=${"-".repeat(1_000)}`]);
+  await cluster.lead("t", "a");
+  await cluster.stop("c");
+  const { topics } = cluster.node("a");
+  await cluster.run(topics.update("t", ERASING, []));
+  await cluster.clock.advance(3 * LAG_MS);
+  const trim = (offset: number) =>
+    cluster.run(topics.beforeTrim("t", offset, 1_000).then(() => topics.topic("t").trim(offset)));
+  return { cluster, topics, trim };
+}
+
+test("a trim waits for a server that is down and may have such a copy", async (t) => {
+  const { cluster, topics, trim } = await eraseWithoutFollower(t);
+  await cluster.run(topics.update("t", { retentionBytes: 1_000 }, []));
+  await cluster.clock.advance(LAG_MS);
+  const refusal = await trim(2).catch((error) => error.reason);
+  await cluster.start("c", OPTIONS);
+  await cluster.clock.advance(2 * LAG_MS);
+  assert.deepEqual(
+    [isStored(cluster, "c", "secret"), refusal, topics.topic("t").status().firstOffset],
+    [false, "ERASURE_PENDING", 2],
+  );
+});
+
+test("a trim does not wait for that server if it removes all that the server has", async (t) => {
+  const { cluster, trim } = await eraseWithoutFollower(t);
+  await append(cluster, ["cy=later"], { options: [{ index: 0, delayMs: 1_000 }] });
+  await cluster.clock.advance(2_000);
+  await append(cluster, ["dan"]);
+  await cluster.clock.advance(2 * LAG_MS);
+  assert.equal((await trim(5)).firstOffset, 5);
+});
+
 for (const [name, compactionKeyBytesMax] of [
   ["in memory", 1_000_000],
   ["on disk", 1],

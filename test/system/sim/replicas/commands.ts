@@ -1,7 +1,6 @@
 /* One generator for each kind of replicated command. A new kind does not compile until it has one. */
 import { AbortSource } from "../../../../src/base/abortable.ts";
 import { ERASE_AUTO, ERASE_OFF, ERASE_ON } from "../../../../src/base/setting-definitions.ts";
-import { isTrimHeld } from "../../../../src/cluster/maintenance/trim-hold.ts";
 import { nextEnd } from "../../../../src/topics/cleanup/compaction-plan.ts";
 import { type GroupSettings, ORDER_TOTAL } from "../../../../src/topics/definitions/settings.ts";
 import { nextAbortedErasedEnd } from "../../../../src/topics/erasure/aborted-eraser.ts";
@@ -274,7 +273,7 @@ export async function trim({ draw, leader, state }: Turn): Promise<void> {
 
 /** Retention and `TrimTopic` wait in the same way. */
 async function mayTrim(leader: PlacedReplica, beforeOffset: number): Promise<boolean> {
-  return !(await isTrimHeld(leader.node.work, leader, beforeOffset));
+  return (await leader.node.work.retention.trimHold.findHolders(leader, beforeOffset)).length === 0;
 }
 
 /** Lets a new consumer group pass the records behind a dead letter. @returns an offset that is a few records further */
