@@ -166,9 +166,12 @@ export class Matrix {
   async checkPartitioned(entrance: Entrance): Promise<string[]> {
     const { partitioned } = entrance;
     if (partitioned === undefined) return [];
-    const scene = await this.newScene(true);
+    let scene = await this.newScene(true);
     const faults: string[] = [];
     for (const partition of [undefined, PARTITION, MISSING_PARTITION]) {
+      // An allowed deletion begins an erasure, which changes the state of its topic at any later time.
+      if (partition !== undefined && entrance.name.endsWith("/DeleteKeys"))
+        scene = await this.newScene(true);
       scene.partition = partition;
       const named = { ...entrance, name: `${entrance.name} on partition ${partition ?? "(none)"}` };
       // A name that no topic can have is refused to everybody.
