@@ -215,7 +215,8 @@ export class Node implements NodeListener {
       server,
       headroomBytesMax: settings.journalFileBytes,
       hasPeers: () => state.members().length > 1,
-      isBlocked: () => replicas.isDiskFull,
+      isBlocked: () =>
+        replicas.isDiskFull || this.work.retention.workers.lacksSpace || this.work.purge.lacksSpace,
       onLow: () => this.work.checkpoints.protectRecords(),
       onFailure: (error) => failure.report(error),
     });

@@ -6,7 +6,7 @@
  * | --- | --- |
  * | free, above the *headroom* | This is the *room* for appends. The reserve file grows to the size of the headroom. |
  * | the headroom | The disk counts as full. Leaders refuse appends, but jobs still run, and followers store what they are sent. |
- * | the reserve file | It is released when a write finds no space, as when another program has filled the disk. |
+ * | the reserve file | It is released when a write or an erasure finds no space, as when another program has filled the disk. |
  * | the last quarter of the reserve | Followers decline records, so that the catalogue can still be replicated. |
  */
 
@@ -40,7 +40,7 @@ interface DiskSpaceOptions {
   readonly headroomBytesMax: number;
   /** A single server needs no large reserve, because it can take back the entries that do not fit. */
   readonly hasPeers: () => boolean;
-  /** Whether a write waits for space. */
+  /** Whether a write or an erasure waits for space. */
   readonly isBlocked: () => boolean;
   /** Called after each measurement that finds no more free space than the headroom. */
   readonly onLow: () => void;

@@ -52,6 +52,8 @@ export class CleanerWorkers {
   readonly #busy = new Set<number>();
   /** Topics that a worker has read or written since the last check for overdue work. */
   readonly #paced = new Set<number>();
+  /** Topics whose last pass had keys to erase, and found too little disk space. */
+  readonly #shortIds = new Set<number>();
   /** In monotonic time. */
   readonly #restUntilMs = new WeakMap<LocalReplica, number>();
   /** Workers pause one after the other, so they share the rate equally. */
@@ -86,6 +88,13 @@ export class CleanerWorkers {
     return this.#busy.has(id) ? this.#paced.has(id) : this.#paced.size > 0;
   }
 
+  /** Whether an erasure waits for disk space. */
+  get lacksSpace(): boolean {
+    for (const id of this.#shortIds)
+      if (this.#node.replicas.get(id) === undefined) this.#shortIds.delete(id);
+    return this.#shortIds.size > 0;
+  }
+
   forgetServed(): void {
     this.#paced.clear();
   }
@@ -105,9 +114,13 @@ export class CleanerWorkers {
         if (!errors.isolate(entry.id, () => machine.cleaner.isDue && !this.#isResting(replica)))
           continue;
         this.#busy.add(entry.id);
+        const isErasing = machine.keyEraser.isDue;
         try {
-          if (await this.#clean(replica, scanBytesMax)) hasAdvanced = true;
+          if (!(await this.#clean(replica, scanBytesMax))) continue;
+          hasAdvanced = true;
+          this.#shortIds.delete(entry.id);
         } catch (error) {
+          if (isErasing && hasReason(error, "DISK_FULL")) this.#shortIds.add(entry.id);
           failedIds.add(entry.id);
           this.#failures.report(replica, error);
         } finally {

@@ -145,6 +145,36 @@ test("a nearly full disk frees the segments whose records are erased", async (t)
   assert.ok(machine.status.diskBytes < 64 * KIB, `${machine.status.diskBytes} bytes`);
 });
 
+test("an erasure gets a part of the reserve on disks without any free bytes", async (t) => {
+  const names = ["a", "b", "c"];
+  const { cluster, append, isStored } = await start(t, names, {
+    journalFileBytes: MIB,
+    journalBytesMax: 64 * MIB,
+  });
+  await cluster.create("files", { ...ERASING, compactionMaxLagMs: 20_000, maxSegmentBytes: MIB });
+  await cluster.until(() => cluster.isReplicated("files"));
+  for (let count = 0; count < 8; count += 1) {
+    await append("files", "old", "secret".padEnd(300 * KIB));
+  }
+  await append("files", "old");
+  const disks = names.map((name) => cluster.server(name).fs);
+  for (const fs of disks) fs.setCapacity(64 * MIB);
+  await cluster.clock.advance(5_000);
+  for (const fs of disks) fs.setCapacity(fs.usedBytes);
+  await cluster.clock.advance(15_000);
+  assert.deepEqual(
+    names.filter((name) => isStored("files", "secret", name)),
+    [],
+  );
+  const journals = disks
+    .flatMap((fs) => [...fs.dump()])
+    .filter(([, bytes]) => Buffer.from(bytes).includes("secret"));
+  assert.deepEqual(
+    journals.map(([path]) => path),
+    [],
+  );
+});
+
 test("dead bytes count towards the size limit, and are freed before they displace many records", async (t) => {
   const { cluster, replicaOf, append, erase } = await start(t, ["a"]);
   const retentionBytes = 8 * MIB;
