@@ -2,9 +2,11 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { restoreTopic } from "../../src/archive/restore.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
-import { DAY_MS } from "../../src/base/units.ts";
+import { DAY_MS, toPosition } from "../../src/base/units.ts";
 import { readStoppedServer } from "../../src/cluster/backup/stopped-server.ts";
 import type { Node } from "../../src/cluster/node.ts";
+import { REDO_NAME } from "../../src/storage/layout.ts";
+import { Segment } from "../../src/storage/segment.ts";
 import type { TopicSettings } from "../../src/topics/definitions/settings.ts";
 import { KeyEraser } from "../../src/topics/erasure/key-eraser.ts";
 import { readOnly } from "../support/read-only.ts";
@@ -188,4 +190,40 @@ test("the backup of a stopped server lacks the erased records that its files sti
   t.after(() => other.close());
   await restoreAll(store, other);
   assert.deepEqual(await textsOf(other), ["bob=1", "ann=deleted"]);
+});
+
+test("the backup of a server that was killed while it overwrote a frame has all other records", async (t) => {
+  const { node, fs, clock } = await startNode({ settings: SETTINGS });
+  await node.topics.create("t", ERASING);
+  const records = [
+    { key: "bob", value: "1" },
+    { key: "ann", value: "secret" },
+    { key: "cy", value: "1" },
+    { key: "ann" },
+  ];
+  await node.topics
+    .topic("t")
+    .produce({ records: records.map((one) => toBody({ value: undefined, ...one })) });
+  t.mock.method(Segment.prototype, "writePatches", () => new Promise(() => {}));
+  await clock.advance(LAG_MS);
+  const stopped = fs.reopen();
+  const files = [...stopped.dump()];
+  assert.ok(files.some(([path]) => path.endsWith(REDO_NAME)));
+  const [path, bytes] =
+    files.find((one) => one[0].endsWith(".log") && hasSecret([one])) ?? assert.fail();
+  const torn = await stopped.open(path, { mode: "write" });
+  await torn.write([new Uint8Array(2)], toPosition(Buffer.from(bytes).indexOf("secret") + 4));
+  await torn.close();
+
+  const store = new MemoryStore();
+  await readStoppedServer(
+    { ...nodeOptions(stopped, 7), fs: readOnly(stopped) },
+    async ({ topics }) => {
+      for (const topic of topics) if ("source" in topic) await backUpTopic(store, topic.source, 0);
+    },
+  );
+  const { node: other } = await startNode({ seed: 2 });
+  t.after(() => other.close());
+  await restoreAll(store, other);
+  assert.deepEqual(await textsOf(other), ["bob=1", "cy=1", "ann=deleted"]);
 });

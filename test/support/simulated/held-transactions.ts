@@ -23,6 +23,14 @@ export function appendOpen(
   );
 }
 
+/** As {@link appendOpen}, for the transaction of a Kafka producer. */
+export function appendOpenOfKafka(node: Node, topic: string, records: readonly Uint8Array[]) {
+  const opening = { ...OPENING, producer: { name: "kafka", producerId: 1, epoch: 0 } };
+  return open(node, topic, ({ key }) =>
+    node.topics.topic(topic).produce({ records, transaction: { key, opening } }),
+  );
+}
+
 /** As {@link appendOpen}, for a transaction that holds delivered records. */
 export function holdOpen(node: Node, topic: string, settlement: TransactionSettlement) {
   return open(node, topic, (enlistment) =>

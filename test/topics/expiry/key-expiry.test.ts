@@ -4,7 +4,9 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { concat } from "../../../src/base/bytes.ts";
+import { ERASE_AUTO, ERASE_OFF } from "../../../src/base/setting-definitions.ts";
 import { DAY_MS, HOUR_MS } from "../../../src/base/units.ts";
+import { KeyOrder } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { type Record, RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { KEY_INDEX_OFF } from "../../../src/topics/definitions/settings.ts";
@@ -13,7 +15,7 @@ import { findRecordFault } from "../../../src/topics/records/record.ts";
 import { eventually } from "../../support/eventually.ts";
 import { clientsOf, startApi, text } from "../../support/in-process/api.ts";
 import { makeRandom } from "../../support/prng.ts";
-import { appendOpen } from "../../support/simulated/held-transactions.ts";
+import { appendOpen, appendOpenOfKafka } from "../../support/simulated/held-transactions.ts";
 import { startNode, textOf } from "../../support/simulated/node.ts";
 import { withTime } from "../delays/jobs.ts";
 import { expiredIn, startTopic, storedIn, timed } from "./expiring-topic.ts";
@@ -51,6 +53,22 @@ test("a key gets its tombstone within a second of the deadline of its latest rec
   }
   const all = "own,topic,renewed";
   assert.deepEqual(seen, ["own", "own", "own,topic", "own,topic", all, all]);
+});
+
+test("in a compacted topic, the latest record of a key decides, and an expired key leaves nothing", async (t) => {
+  const lags = { compactionMaxLagMs: 2_000, deletionRetentionMs: 2_000, conflictWindowRecords: 1 };
+  const settings = { ...lags, compaction: 1, keyTtlMs: 12_000 };
+  const { clock, machine, produce } = await startTopic(t, settings, { retentionIntervalMs: 1_000 });
+  const stored = async () =>
+    (await storedIn(machine)).map(({ key, value }) => `${textOf(key)}=${textOf(value)}`).join(" ");
+  await produce(timed("a", 6_000, "1"), timed("b", undefined, "1"));
+  await produce(timed("a", undefined, "2"), timed("b", 0, "2"), timed("c", 0, "1"));
+  await clock.advance(11_000);
+  assert.equal(await stored(), "a=2 b=2 c=1");
+  await clock.advance(2_000);
+  await produce(timed("d", 0, "1"));
+  await clock.advance(15_000);
+  assert.equal(await stored(), "b=2 c=1 d=1");
 });
 
 test("key-ttl is written only into keyed records that lack a ttl and are no bookkeeping", async (t) => {
@@ -128,6 +146,24 @@ for (const isBehind of [false, true])
     await clock.advance(2_007);
     await produce(timed("again"));
     assert.equal(await history(text("again")), 1);
+  });
+
+for (const eraseDeletedKeys of [ERASE_AUTO, ERASE_OFF])
+  test(`behind a Kafka transaction, lists treat expired and deleted keys alike (mode ${eraseDeletedKeys})`, async (t) => {
+    const { clock, log, node, produce } = await startWithApi(t, { eraseDeletedKeys });
+    stopWalk(t);
+    await produce(timed("k/expired", 1_000), timed("k/deleted"), timed("k/kept"));
+    await appendOpenOfKafka(node, "t", [timed("other")]);
+    await produce(concat([timed("k/deleted"), Uint8Array.of(0x28, 1)]));
+    await clock.advance(2_000);
+    const expected = eraseDeletedKeys === ERASE_AUTO ? ["kept"] : ["deleted", "expired", "kept"];
+    for (const order of [KeyOrder.NEWEST_FIRST, KeyOrder.ASCENDING])
+      for (const prefix of ["", "k/"]) {
+        const request = { topic: "t", keyPrefix: text(prefix), order };
+        const { records } = await log.listKeys(request);
+        const keys = records.map(({ record }) => textOf(record?.key ?? text("")).slice(2));
+        assert.deepEqual(keys.sort(), expected, `${order} ${prefix}`);
+      }
   });
 
 test("a call expires only the keys that it touches", async (t) => {
