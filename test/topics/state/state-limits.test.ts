@@ -21,8 +21,11 @@ const NUMBER = 2 ** 52;
 const TIME_US = 4e15;
 
 const SETTINGS = Object.fromEntries(
-  // The appends below have no stamps. The setting takes the same space when it is off.
-  Object.entries(TOPIC_SETTINGS).map(([name, { max }]) => [name, name === "stampWriter" ? 0 : max]),
+  // The appends below have neither stamps nor a ttl. These settings take a few bytes more at most when they are on.
+  Object.entries(TOPIC_SETTINGS).map(([name, { max }]) => [
+    name,
+    name === "stampWriter" || name === "keyTtlMs" ? 0 : max,
+  ]),
 );
 
 /** A text of that length that is another one for each number. */
