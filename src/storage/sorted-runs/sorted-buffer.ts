@@ -108,7 +108,7 @@ export class SortedBuffer implements SortedKeys {
       return;
     }
     for (let at = low; at < high; at += 1) {
-      const value = this.#valueOf(order[at]!);
+      const value = this.valueAt(order[at]!);
       if (selection.wants(value)) selection.add(value);
     }
   }
@@ -143,7 +143,7 @@ export class SortedBuffer implements SortedKeys {
         if (place > 0 || (place === 0 && entry >= end)) high = middle;
         else {
           low = middle + 1;
-          if (place === 0 && entry >= first) last = this.#valueOf(entry);
+          if (place === 0 && entry >= first) last = this.valueAt(entry);
         }
       }
       return last;
@@ -160,7 +160,7 @@ export class SortedBuffer implements SortedKeys {
       const entry = isDescending ? end - 1 - count : first + count;
       if (range.locate(keys, starts[entry]!, starts[entry + 1]!) !== 0) continue;
       foundCount += 1;
-      if (selection.wants(this.#valueOf(entry))) selection.add(this.#valueOf(entry));
+      if (selection.wants(this.valueAt(entry))) selection.add(this.valueAt(entry));
     }
     return count;
   }
@@ -193,23 +193,16 @@ export class SortedBuffer implements SortedKeys {
       const lasts: Last[] = [];
       for (let count = 0; count < STEP_KEYS && first < order.length; count += 1) {
         // This compares no keys, and the pages of a list want few of the values.
-        while (first < order.length && !selection.wants(this.#valueOf(order[first]!))) first += 1;
+        while (first < order.length && !selection.wants(this.valueAt(order[first]!))) first += 1;
         if (first === order.length) break;
         const entry = order[first]!;
         const end = this.#endOfKey(order, first);
         let last = firstNotBefore(first, end, (at) => order[at]! < visibleCount) - 1;
-        while (last >= first && isHidden?.(this.#valueOf(order[last]!))) last -= 1;
+        while (last >= first && isHidden?.(this.valueAt(order[last]!))) last -= 1;
         if (last >= first && (withMarked || (this.#values[order[last]!]! & 1) === 0)) {
-          const value = this.#valueOf(order[last]!);
-          if (selection.wants(value)) {
-            const key = new KeyRange(
-              this.#keys,
-              false,
-              this.#starts[entry],
-              this.#starts[entry + 1],
-            );
-            lasts.push({ key, value, isUncertain: false });
-          }
+          const value = this.valueAt(order[last]!);
+          if (selection.wants(value))
+            lasts.push({ key: this.keyOf(entry), value, isUncertain: false });
         }
         first = end;
       }
@@ -219,7 +212,7 @@ export class SortedBuffer implements SortedKeys {
 
   /** Where the entries of the key at `first` end in `order`. The steps double, because most keys have few entries. */
   #endOfKey(order: Int32Array, first: number): number {
-    const isSame = (at: number) => this.#compare(order[at]!, order[first]!, 0) === 0;
+    const isSame = (at: number) => this.haveSameKey(order[at]!, order[first]!);
     let step = 1;
     while (first + step < order.length && isSame(first + step)) step *= 2;
     return firstNotBefore(first + (step >>> 1) + 1, Math.min(first + step, order.length), isSame);
@@ -234,21 +227,44 @@ export class SortedBuffer implements SortedKeys {
     const order = this.#order;
     for (let at = 0; at < this.count; at += 1) {
       const entry = order[at]!;
-      const value = this.#valueOf(entry);
+      const value = this.valueAt(entry);
       if (!keeps(value)) continue;
       writer.setKey(keys, starts[entry]!, starts[entry + 1]!);
       writer.add(value, (values[entry]! & 1) === 1);
     }
   }
 
-  #valueOf(entry: number): number {
+  /** The numbers of all entries, by key and then by value. The first that was added has the number 0. It is valid until the next search. */
+  get order(): Int32Array {
+    this.#sort();
+    return this.#order.subarray(0, this.count);
+  }
+
+  /** Copies the key of an entry. @returns its end in `target` */
+  copyKey(entry: number, target: Uint8Array, start: number): number {
+    const keys = this.#keys;
+    let to = start;
+    for (let from = this.#starts[entry]!, end = this.#starts[entry + 1]!; from < end; from += 1)
+      target[to++] = keys[from]!;
+    return to;
+  }
+
+  keyOf(entry: number): KeyRange {
+    return new KeyRange(this.#keys, false, this.#starts[entry], this.#starts[entry + 1]);
+  }
+
+  haveSameKey(one: number, other: number): boolean {
+    return this.#compare(one, other, 0) === 0;
+  }
+
+  valueAt(entry: number): number {
     return this.#base + (this.#values[entry]! >>> 1);
   }
 
   #countBelow(value: number): number {
     if (value <= this.#base) return 0;
-    if (this.count === 0 || value > this.#valueOf(this.count - 1)) return this.count;
-    return firstNotBefore(0, this.count, (entry) => this.#valueOf(entry) < value);
+    if (this.count === 0 || value > this.valueAt(this.count - 1)) return this.count;
+    return firstNotBefore(0, this.count, (entry) => this.valueAt(entry) < value);
   }
 
   /** Where the keys of a range are in the order. */

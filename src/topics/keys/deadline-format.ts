@@ -27,7 +27,7 @@ const TRACKED_OFFSETS_MAX = 2 ** 23;
 export const ALL_DEADLINES = new KeyRange(Uint8Array.of(DEADLINES), true);
 
 /** Shared by all calls, which are synchronous. */
-const entry = new Uint8Array(512);
+const listed = new Uint8Array(512);
 
 /** The start of the second that has this time. */
 export function secondOf(timeUs: number): number {
@@ -50,18 +50,30 @@ function readSecondUs(bytes: Uint8Array, start: number): number {
   return second * SECOND_US;
 }
 
-/** Hot. Lists the record at `offset`, whose key is listed as [start, end). */
-export function addDeadline(
-  buffer: SortedBuffer,
-  key: Uint8Array,
-  start: number,
-  end: number,
-  offset: number,
-  deadlineUs: number,
+/** The entries of a buffer whose deadlines are in one second, by key and then by offset. */
+export interface SecondOfEntries {
+  readonly listedUs: number;
+  readonly entries: readonly number[];
+}
+
+/** Hot. Lists the deadlines of some entries of {@link RECORDS}, after the other listings. @param keeps which offsets are written */
+export function writeDeadlines(
+  writer: RunWriter,
+  keys: SortedBuffer,
+  { listedUs, entries }: SecondOfEntries,
+  keeps: (offset: number) => boolean,
 ): void {
-  writeHead(entry, deadlineUs);
-  for (let from = start, to = HEAD_BYTES; from < end; from += 1, to += 1) entry[to] = key[from]!;
-  buffer.add(DEADLINES, entry, 1, HEAD_BYTES + end - start, offset);
+  writeHead(listed, listedUs);
+  const lastOfHead = listed[HEAD_BYTES - 1]!;
+  for (const entry of entries) {
+    const offset = keys.valueAt(entry);
+    if (!keeps(offset)) continue;
+    // The head replaces the listing byte of the key.
+    const end = keys.copyKey(entry, listed, HEAD_BYTES - 1);
+    listed[HEAD_BYTES - 1] = lastOfHead;
+    writer.setKey(listed, 0, end);
+    writer.add(offset);
+  }
 }
 
 /** The entries of the second that has this time. Without `isPrefix`, it is the place just before them. */

@@ -9,7 +9,6 @@ import {
   HEAD_BYTES,
   RECORDS,
   SECOND_US,
-  secondOf,
   secondOfListed,
 } from "./deadline-format.ts";
 import { KeyBuffer } from "./key-buffer.ts";
@@ -36,6 +35,9 @@ export interface DeadlineQuery {
   /** It also finds the streams that the files of 0.22.0 list without a time, as a search from time 0 does. */
   readonly isFirst?: boolean;
 }
+
+/** The records of a buffer that are visited together. */
+const VISITED_KEYS = 256;
 
 type Visit = (found: readonly ListedDeadline[]) => Promise<void>;
 
@@ -77,13 +79,9 @@ export class DeadlineSearch {
   /** @returns undefined if the part was dropped */
   async #search(part: Part, query: DeadlineQuery, visit: Visit): Promise<number | undefined> {
     const { fromUs, isFirst, untilUs } = query;
-    if (part instanceof KeyBuffer) {
-      // A search would sort it.
-      if (secondOf(part.deadlineUsMin) >= untilUs) return part.deadlineUsMin;
-    } else if (!isFirst) {
-      const empty = this.#empty.get(part);
-      if (empty && empty.fromUs <= fromUs && empty.nextUs >= untilUs) return empty.nextUs;
-    }
+    if (part instanceof KeyBuffer) return await this.#searchBuffer(part, query, visit);
+    const empty = isFirst ? undefined : this.#empty.get(part);
+    if (empty && empty.fromUs <= fromUs && empty.nextUs >= untilUs) return empty.nextUs;
     let [emptyFromUs, nextUs] = [fromUs, NEVER];
     const isValid = await this.#index.use(part, true, async (keys) => {
       if (fromUs === 0 || isFirst)
@@ -103,6 +101,33 @@ export class DeadlineSearch {
     // A search from 0 also has to find the old timers.
     this.#empty.set(part, { fromUs: Math.max(1, emptyFromUs), nextUs });
     return nextUs;
+  }
+
+  async #searchBuffer(buffer: KeyBuffer, query: DeadlineQuery, visit: Visit) {
+    const { keys } = buffer;
+    const { found, nextUs } = buffer.deadlines.between(query.fromUs, query.untilUs);
+    if (found.length === 0) return nextUs;
+    const isValid = await this.#index.use(buffer, true, async () => {
+      for (const { listedUs, entries } of found) {
+        const lasts = entries.filter((entry, at) => {
+          const [offset, next] = [keys.valueAt(entry), entries[at + 1]];
+          if (offset < query.from || offset >= query.before) return false;
+          if (next === undefined || keys.valueAt(next) >= query.before) return true;
+          return !keys.haveSameKey(entry, next);
+        });
+        for (let at = 0; at < lasts.length; at += VISITED_KEYS) {
+          const some = lasts.slice(at, at + VISITED_KEYS);
+          await visit(
+            some.map((entry) => ({
+              key: keys.keyOf(entry),
+              offset: keys.valueAt(entry),
+              listedUs,
+            })),
+          );
+        }
+      }
+    });
+    return isValid ? nextUs : undefined;
   }
 
   #list(

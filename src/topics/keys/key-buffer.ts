@@ -3,9 +3,12 @@
 import type { RecordSpans } from "../../base/bytes.ts";
 import { KIB, MIB } from "../../base/units.ts";
 import type { KeyRange } from "../../storage/sorted-runs/run-format.ts";
+import type { RunWriter } from "../../storage/sorted-runs/run-writer.ts";
 import { SortedBuffer } from "../../storage/sorted-runs/sorted-buffer.ts";
 import { NEVER } from "../records/deadlines.ts";
 import type { RecordRun } from "../records/reads.ts";
+import { BufferedDeadlines } from "./buffered-deadlines.ts";
+import { writeDeadlines } from "./deadline-format.ts";
 import type { AddRecord } from "./key-format.ts";
 import type { Basis, IndexedRange } from "./removals.ts";
 
@@ -27,9 +30,8 @@ export class KeyBuffer {
   nextOffset: number;
   /** The size of those records. */
   recordBytes = 0;
-  /** The first of their deadlines. */
-  deadlineUsMin = NEVER;
   readonly keys: SortedBuffer;
+  readonly deadlines: BufferedDeadlines;
   readonly #basis: Basis;
   readonly #bytesMax: number;
   readonly #addRecord: AddRecord;
@@ -40,6 +42,7 @@ export class KeyBuffer {
     this.end = end;
     this.nextOffset = first;
     this.keys = new SortedBuffer(first);
+    this.deadlines = new BufferedDeadlines(this.keys);
     this.#basis = basis;
     this.#bytesMax = bytesMax;
     this.#addRecord = addRecord;
@@ -50,7 +53,7 @@ export class KeyBuffer {
   }
 
   get bytes(): number {
-    return OBJECT_BYTES + this.keys.memoryBytes;
+    return OBJECT_BYTES + this.keys.memoryBytes + this.deadlines.memoryBytes;
   }
 
   get isComplete(): boolean {
@@ -92,9 +95,17 @@ export class KeyBuffer {
     this.end = this.nextOffset;
   }
 
+  /** @param keeps which offsets are written */
+  writeTo(writer: RunWriter, keeps: (offset: number) => boolean): void {
+    this.keys.writeTo(writer, keeps);
+    for (const second of this.deadlines.between(0, NEVER).found)
+      writeDeadlines(writer, this.keys, second, keeps);
+  }
+
   #addOne(bytes: Uint8Array, start: number, end: number, offset: number, timeUs: number): void {
+    const entry = this.keys.count;
     const deadlineUs = this.#addRecord(this.keys, bytes, start, end, offset, timeUs);
-    if (deadlineUs < this.deadlineUsMin) this.deadlineUsMin = deadlineUs;
+    if (deadlineUs < NEVER) this.deadlines.add(entry, deadlineUs);
     this.recordBytes += end - start;
     this.nextOffset = offset + 1;
     if (this.isFull) this.complete();

@@ -26,7 +26,7 @@ import { CAUSE_DELETE_KEYS, causeOf } from "../records/deletion-cause.ts";
 import { markOf } from "../records/erasing-mark.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
 import type { WalkedDeadlines } from "../state/deadlines.ts";
-import { addDeadline, DeadlinePruner, RECORDS } from "./deadline-format.ts";
+import { DeadlinePruner, RECORDS } from "./deadline-format.ts";
 
 const COPIES = 0;
 
@@ -100,7 +100,7 @@ const copy: FoundCopy = { originalOffset: 0, start: 0 };
 const offsetBytes = new Uint8Array(8);
 const offsetView = viewOf(offsetBytes);
 
-/** Lists the record in [start, end), which has that append time. @returns the deadline under which it is listed, or `NEVER` */
+/** Lists the record in [start, end), which has that append time. @returns the deadline of the first entry that it has added, or `NEVER` */
 export type AddRecord = (
   buffer: SortedBuffer,
   bytes: Uint8Array,
@@ -126,11 +126,7 @@ export function addRecord(
     const keyStart = isLong ? 0 : found.start;
     const keyEnd = isLong ? key.length : found.end;
     buffer.add(RECORDS, key, keyStart, keyEnd, offset, found.isDeletion);
-    if (!found.isDeletion) {
-      const deadlineUs = deadlineUsOf(bytes, start, end, found, timeUs, hasTtl);
-      if (deadlineUs < NEVER) addDeadline(buffer, key, keyStart, keyEnd, offset, deadlineUs);
-      return deadlineUs;
-    }
+    if (!found.isDeletion) return deadlineUsOf(bytes, start, end, found, timeUs, hasTtl);
     buffer.add(EVERY_TOMBSTONE.ofKey, key, keyStart, keyEnd, offset);
     buffer.add(TOMBSTONES, key, 0, 0, offset);
     if (markOf(bytes, start, end) !== true) return NEVER;

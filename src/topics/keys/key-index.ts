@@ -644,7 +644,8 @@ export class KeyIndex implements Parts {
    * @param generation when the buffer was begun
    * @returns false if it could not be saved
    */
-  async #save({ keys, facts: range }: KeyBuffer, generation: number): Promise<boolean> {
+  async #save(buffer: KeyBuffer, generation: number): Promise<boolean> {
+    const range = buffer.facts;
     const [files, { removals }, { first, end }] = [this.#files, this, range];
     const lastTimeUs = await ifSound(lastTimeIn(this.#options, first, end));
     this.#refuseClosed();
@@ -657,7 +658,7 @@ export class KeyIndex implements Parts {
     const { keeps, basis } = removals.filterOf([range]);
     const label = { topicId: files.topicId, first, end, lastTimeUs: lastTimeUs ?? 0, ...basis };
     const writer = writerOf(label, removals.deadlines);
-    keys.writeTo(writer, keeps);
+    buffer.writeTo(writer, keeps);
     const parts = writer.finish();
     const facts = { ...label, listedCount: writer.valueCount, lowestOffset: writer.lowest };
     const isSaved = await files.add(facts, parts, isWhole);

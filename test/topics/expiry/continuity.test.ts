@@ -7,8 +7,10 @@ import { LEVEL_FLOOR } from "../../../src/base/features.ts";
 import { HOUR_MS } from "../../../src/base/units.ts";
 import { SortedBuffer } from "../../../src/storage/sorted-runs/sorted-buffer.ts";
 import { KeyExpiry } from "../../../src/topics/expiry/key-expiry.ts";
-import { addDeadline, SECOND_US, secondOf } from "../../../src/topics/keys/deadline-format.ts";
-import { writerOf } from "../../../src/topics/keys/key-format.ts";
+import { BufferedDeadlines } from "../../../src/topics/keys/buffered-deadlines.ts";
+import { SECOND_US, secondOf } from "../../../src/topics/keys/deadline-format.ts";
+import { KeyBuffer } from "../../../src/topics/keys/key-buffer.ts";
+import { addRecord, writerOf } from "../../../src/topics/keys/key-format.ts";
 import { encodeRecords } from "../../../src/topics/records/record.ts";
 import { timerValueOf } from "../../../src/topics/records/stream-expiry.ts";
 import { stateKeyOf, timerKeyOf } from "../../../src/topics/records/stream-keys.ts";
@@ -82,11 +84,12 @@ test("a stream expires if a key file of 0.22.0 lists its state", async (t) => {
   const queue = await Queue.start();
   const { add } = SortedBuffer.prototype;
   const asBefore: typeof add = function (this: SortedBuffer, head, bytes, start, ...rest) {
-    if (head !== 10) add.call(this, head, bytes, start, ...rest);
-    else if (!textOf(bytes.subarray(start, rest[0])).includes("timer/"))
-      add.call(this, 6, bytes, start + 5, ...rest);
+    add.call(this, head, bytes, start, ...rest);
+    if (head === 1 && !textOf(bytes.subarray(start, rest[0])).includes("timer/"))
+      add.call(this, 6, bytes, start, ...rest);
   };
   t.mock.method(SortedBuffer.prototype, "add", asBefore);
+  t.mock.method(BufferedDeadlines.prototype, "add", () => undefined);
   t.mock.method(KeyExpiry.prototype, "advance", () => undefined);
   await queue.life.node.work.replicas.find("t").handle.indexKeys();
   const states = [5, 20].map((ttl) => ({
@@ -149,7 +152,6 @@ test("a follower asks the leader, and a new leader continues the walk", async (t
 });
 
 test("a key file omits the deadlines that are passed or superseded", () => {
-  const buffer = new SortedBuffer(0);
   const entries = [
     ["passed", 1],
     ["renewed", 5],
@@ -158,16 +160,33 @@ test("a key file omits the deadlines that are passed or superseded", () => {
     ["open", 5],
     ["open", 6],
   ] as const;
-  for (const [offset, [name, second]] of entries.entries()) {
-    const key = encodeText(name);
-    buffer.add(1, key, 0, key.length, offset);
-    addDeadline(buffer, key, 0, key.length, offset, second * SECOND_US);
-  }
   const label = { topicId: 1, first: 0, end: 6, lastTimeUs: 1, decidedEnd: 5, compactionMark: 0 };
+  const buffer = new KeyBuffer(label, Infinity, (...record) => addRecord(...record, true));
+  buffer.add(spansOf(entries.map(([name, second]) => timed(name, 1_000 * second))), 0, 0);
   const writer = writerOf(label, { beforeUs: 2 * SECOND_US, endOffset: 3 });
   buffer.writeTo(writer, () => true);
   writer.finish();
   assert.equal(writer.valueCount, 2 * entries.length - 2);
+});
+
+test("deadlines do not fill a buffer of keys sooner, and are listed by second and key", () => {
+  const range = { first: 0, end: 1_000, decidedEnd: 0, compactionMark: 0 };
+  const bufferOf = (ttlMsOf: (at: number) => number | undefined) => {
+    const buffer = new KeyBuffer(range, 1_700, (...record) => addRecord(...record, true));
+    const records = Array.from({ length: 200 }, (_, at) => timed(`${9_999 - at}`, ttlMsOf(at)));
+    buffer.add(spansOf(records), 0, 0);
+    return buffer;
+  };
+  const { end, deadlines } = bufferOf((at) => [3_000, undefined, 1_999, 7_000][at % 50] ?? 0);
+  assert.equal(end, bufferOf(() => undefined).end);
+  const first = { listedUs: SECOND_US, entries: [52, 2] };
+  const second = { listedUs: 3 * SECOND_US, entries: [50, 0] };
+  assert.deepEqual(deadlines.between(0, SECOND_US), { found: [], nextUs: SECOND_US });
+  assert.deepEqual(deadlines.between(SECOND_US + 1, 7 * SECOND_US), {
+    found: [first, second],
+    nextUs: 7 * SECOND_US,
+  });
+  assert.deepEqual(deadlines.between(8 * SECOND_US, Infinity), { found: [], nextUs: Infinity });
 });
 
 test("deadlines are neither replicated nor restored below their feature level", () => {
