@@ -20,10 +20,9 @@ export function expiryHandlers(node: LocalNode): Pick<ReplicaHandlers, "expireKe
     expireKeys: ({ partitionId, touched }) => {
       const replica = node.replicas.get(partitionId);
       if (!replica?.raft.isLeaderReady) return undefined;
-      return withDeadline(node.clock, { timeoutMs: WORK_MS, late }, async (caller) => {
-        await replica.handle.expiry.pass(touched, caller);
-        return replica.machine.state.nextOffset;
-      }).catch(node.errors.tolerate(partitionId));
+      return withDeadline(node.clock, { timeoutMs: WORK_MS, late }, (caller) =>
+        replica.handle.expiry.passForFollower(touched, caller),
+      ).catch(node.errors.tolerate(partitionId));
     },
   };
 }

@@ -1,7 +1,7 @@
 /* The requests of PeerService.CallReplicas: `[tag u8]` and the fields. What a kind of request holds never changes. */
 
 import { type Decoded, FLAG, INTEGER, listOf, optional, struct } from "../../base/codec.ts";
-import { TOUCHED_KEYS } from "../../topics/expiry/host.ts";
+import { PASSED_LOG, TOUCHED_KEYS } from "../../topics/expiry/host.ts";
 import { FINGERPRINT } from "../../topics/state/fingerprints.ts";
 import { ERASED_TOMBSTONES } from "../../topics/state/tombstone-removal.ts";
 import type { PeerCalls } from "./peers.ts";
@@ -59,7 +59,7 @@ const REPLICA_CALLS = {
   expireKeys: {
     tag: 62,
     request: struct({ partitionId: INTEGER, touched: TOUCHED_KEYS }),
-    response: optional(INTEGER),
+    response: optional(PASSED_LOG),
   },
 };
 

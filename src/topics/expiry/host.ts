@@ -1,4 +1,4 @@
-import { BYTES, type Decoded, FLAG, listOf, struct } from "../../base/codec.ts";
+import { BYTES, type Decoded, FLAG, INTEGER, listOf, struct } from "../../base/codec.ts";
 import type { Clock } from "../../base/environment.ts";
 import type { HasLevel } from "../../base/features.ts";
 import type { Semaphore } from "../../base/semaphore.ts";
@@ -16,6 +16,14 @@ export const PAGE_KEYS = 1_000;
 export const TOUCHED_KEYS = struct({ keys: listOf(BYTES), isPrefix: FLAG });
 export type TouchedKeys = Decoded<typeof TOUCHED_KEYS>;
 
+/** The leader's log, once the touched keys that were overdue have expired. */
+export const PASSED_LOG = struct({
+  endOffset: INTEGER,
+  /** No key and no stream has a deadline, as of that offset. */
+  isUntimed: FLAG,
+});
+export type PassedLog = Decoded<typeof PASSED_LOG>;
+
 /** By how many microseconds the wall clock may be ahead, for a lifetime that began at this append time. */
 export type Doubt = (appendTimeUs: number, lifetimeMs: number) => number;
 
@@ -32,9 +40,9 @@ export interface ExpiryHost {
   readonly doubtOf: () => Doubt;
   /**
    * Asks the leader to expire those of the keys that are overdue.
-   * @returns the end of its log afterwards, or undefined if it has not finished or was not reached
+   * @returns undefined if it has not finished or was not reached
    */
-  askLeader(touched: TouchedKeys): Promise<number | undefined>;
+  askLeader(touched: TouchedKeys): Promise<PassedLog | undefined>;
   /** Limits the keys on which the walks of all partitions work together. */
   readonly turns: Semaphore;
 }

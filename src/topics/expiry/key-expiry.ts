@@ -15,7 +15,7 @@ import { findKey, type RecordKey } from "../records/key-hash.ts";
 import { nameOfStateKey, stateKeyOf } from "../records/stream-keys.ts";
 import { firstTimedOf, hasStreams, mayHaveDeadlines } from "../state/deadlines.ts";
 import { DeadlineWalk } from "./deadline-walk.ts";
-import { type ExpiringPartition, PAGE_KEYS, type TouchedKeys } from "./host.ts";
+import { type ExpiringPartition, PAGE_KEYS, type PassedLog, type TouchedKeys } from "./host.ts";
 import type { Candidate } from "./latest-deadlines.ts";
 
 /** The pause before a follower asks the leader again. */
@@ -29,6 +29,8 @@ export class KeyExpiry {
   readonly #partition: ExpiringPartition;
   #walk: DeadlineWalk | undefined;
   #advancing: Promise<void> | undefined;
+  /** An offset as of which a leader has found no deadline at all. */
+  #untimedEnd = -1;
 
   constructor(partition: ExpiringPartition) {
     this.#partition = partition;
@@ -68,12 +70,21 @@ export class KeyExpiry {
   pass(touched: TouchedKeys, caller?: Abortable): Promise<void> | undefined {
     if (!mayHaveDeadlines(this.#partition.replica.state)) return undefined;
     const walk = this.#currentWalk();
-    if (walk === undefined) return this.#passElsewhere(touched, caller);
+    if (walk === undefined)
+      return this.#isUntimed ? undefined : this.#passElsewhere(touched, caller);
     const nowUs = this.#partition.clock.wallUs();
     if (nowUs < walk.knownUntilUs && nowUs < walk.timers.dueUs) return undefined;
     if (touched.isPrefix) return noneWritten(this.#expireUnder(walk, touched.keys, nowUs, caller));
     const keys = touched.keys.filter((one) => this.#mayBeDue(walk, one, 0, one.length, nowUs));
     return keys.length === 0 ? undefined : noneWritten(this.#expire(walk, keys, caller));
+  }
+
+  /** {@link pass} on the leader, for a follower. */
+  async passForFollower(touched: TouchedKeys, caller: Abortable): Promise<PassedLog> {
+    await this.pass(touched, caller);
+    const walk = this.#currentWalk();
+    const isUntimed = walk?.knownUntilUs === NEVER && walk.timers.dueUs === NEVER;
+    return { endOffset: this.#partition.replica.state.nextOffset, isUntimed };
   }
 
   /** Hot. As {@link pass}, for the keys of a batch and of its condition. It does nothing unless this server is the leader. */
@@ -113,6 +124,13 @@ export class KeyExpiry {
     return walk;
   }
 
+  /** The state does not say whether streams expire. The leader's word holds until a stream's state or a `ttl` follows it. */
+  get #isUntimed(): boolean {
+    const { deadlines, nextOffset, streamRecords } = this.#partition.replica.state;
+    if (deadlines?.firstOffset !== undefined) return false;
+    return streamRecords.end <= this.#untimedEnd && this.#untimedEnd <= nextOffset;
+  }
+
   async #passElsewhere(touched: TouchedKeys, caller: Abortable | undefined): Promise<void> {
     const { clock, hasLevel, host, raft, replica } = this.#partition;
     // The leader may be of the previous release.
@@ -121,7 +139,8 @@ export class KeyExpiry {
     while (!replica.state.isRestoring) {
       if (raft.isLeaderReady) return await this.pass(touched, caller);
       // A former leader may not know of the records that this replica has.
-      const end = (await host.askLeader(touched)) ?? -1;
+      const { endOffset: end = -1, isUntimed } = (await host.askLeader(touched)) ?? {};
+      if (isUntimed) this.#untimedEnd = Math.max(this.#untimedEnd, end);
       if (end >= knownEnd && end <= replica.state.nextOffset) return;
       if (end < knownEnd) await waitFor(clock, ASK_AGAIN_MS, caller);
       await raft.readIndex(caller);

@@ -151,6 +151,38 @@ test("a follower asks the leader, and a new leader continues the walk", async (t
   assert.deepEqual(await expiredIn(follower.machine), ["first", "second"]);
 });
 
+test("a follower asks the leader about streams only until it learns that none expires", async (t) => {
+  const cluster = await Several.three();
+  t.after(() => cluster.closeAll());
+  await cluster.create("t", { replicationFactor: 3 });
+  await cluster.until(() => cluster.isReplicated("t"));
+  await cluster.lead("t", "a");
+  const replicaOn = (name: string) => cluster.node(name).work.replicas.find("t");
+  const [{ handle: leader }, follower] = [replicaOn("a"), replicaOn("b")];
+  const create = (name: string, state: object) => {
+    const record = { key: stateKeyOf(encodeText(name)), value: encodeText(JSON.stringify(state)) };
+    return cluster.run(leader.produce({ records: encodeRecords([record]) }));
+  };
+  const pass = async () => {
+    await follower.handle.confirm();
+    await follower.handle.expiry.pass({ keys: [encodeText("timed")], isPrefix: false });
+    return await expiredIn(follower.machine);
+  };
+  await create("lasting", {});
+  await cluster.clock.advance(1_000);
+  const asked = t.mock.method(leader.expiry, "pass");
+  await cluster.run(pass());
+  await cluster.run(leader.produce({ records: [timed("lasting")] }));
+  await cluster.run(pass());
+  assert.equal(asked.mock.callCount(), 1);
+
+  t.mock.method(leader.expiry, "advance", () => undefined);
+  await create("timed", { timed: true, ttl: 1, topic: leader.info.id });
+  assert.deepEqual(await cluster.run(pass()), []);
+  await cluster.clock.advance(1_500);
+  assert((await cluster.run(pass())).includes("timed"));
+});
+
 test("a key file omits the deadlines that are passed or superseded", () => {
   const entries = [
     ["passed", 1],
