@@ -10,6 +10,7 @@ import { BASELINE, formatNumber, type Results } from "../compare/results.ts";
 
 export const RESULTS_PATH = "bench/keys/results.jsonl";
 export const PREFIXES_PATH = "bench/keys/prefixes.jsonl";
+export const EXPIRY_PATH = "bench/keys/expiry.jsonl";
 
 const READ_COLUMNS: Columns = {
   "Per second": figureColumn("perSecond"),
@@ -95,11 +96,11 @@ const EXPIRY_COLUMNS: Columns = {
   "Memory, MB": figureColumn("memoryMb"),
 };
 
-/** Labels the workloads of some kinds. A workload is named like `tails` or `last-10000000`. */
-function labelsOf(kinds: Readonly<Record<string, (count: number) => string>>) {
+/** Labels the workloads of some kinds. A workload is named like `tails`, `last-10000000` or `renew-1000000-10`. */
+function labelsOf(kinds: Readonly<Record<string, (count: number, batch: number) => string>>) {
   return (workload: string, title: string) => {
-    const [kind = "", count] = workload.split("-");
-    const label = kinds[kind]?.(Number(count));
+    const [kind = "", count, batch] = workload.split("-");
+    const label = kinds[kind]?.(Number(count), Number(batch));
     return label && `${title}, ${label}`;
   };
 }
@@ -130,17 +131,20 @@ export function prefixTablesOf(results: Results): string {
       },
     ],
     ["Deleting one key", ERASURE_COLUMNS, { erase: size }],
-    [
-      "Keys with a time to live",
-      EXPIRY_COLUMNS,
-      {
-        untimed: (count: number) => `${size(count)} without one`,
-        renew: (count: number) => `${millions(count)} renewals`,
-        expire: (count: number) => `${millions(count)} keys expire at once`,
-      },
-    ],
   ] as const;
   return tables
     .flatMap(([heading, columns, kinds]) => figureTable(results, heading, columns, labelsOf(kinds)))
     .join("\n\n");
+}
+
+export function expiryTableOf(results: Results): string {
+  const appends = (kind: string) => (count: number, batch: number) =>
+    `${formatNumber(count)} ${kind}, ${formatNumber(batch)} per call`;
+  const labelOf = labelsOf({
+    untimed: appends("records without one"),
+    renew: appends("renewals"),
+    expire: (count) => `${millions(count)} keys expire at once`,
+    hold: (count) => `${millions(count)} keys are appended and held`,
+  });
+  return figureTable(results, "Keys with a time to live", EXPIRY_COLUMNS, labelOf).join("");
 }

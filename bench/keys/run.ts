@@ -17,15 +17,21 @@ import { checkMachine, describeRun, select, settingsOf, warmUpOf } from "../comp
 import { type InstalledSystem, NATS, proglogSystem, type System } from "../compare/systems.ts";
 import { methodOf } from "../compare/tables.ts";
 import { withBench } from "../rpc/bench-directory.ts";
-import { EXPIRY_ROWS, measureExpiry } from "./expiry.ts";
+import { EXPIRY_CONFIGURATIONS, EXPIRY_ROWS, measureExpiry } from "./expiry.ts";
 import {
   CONFIGURATIONS,
   measurePrefixes,
   GENERATOR as PREFIX_GENERATOR,
   PREFIX_ROWS,
 } from "./prefixes.ts";
-import { PREFIXES_PATH, prefixTablesOf, RESULTS_PATH, tablesOf } from "./report.ts";
-import { Samples } from "./turns.ts";
+import {
+  EXPIRY_PATH,
+  expiryTableOf,
+  PREFIXES_PATH,
+  prefixTablesOf,
+  RESULTS_PATH,
+  tablesOf,
+} from "./report.ts";
 import {
   CONNECTIONS,
   GENERATOR,
@@ -37,14 +43,15 @@ import {
 const ROWS_BY_PART = new Map([
   ["look-ups", LOOK_UP_ROWS],
   ["cluster", ["cluster"]],
-  ["prefixes", [...PREFIX_ROWS, ...EXPIRY_ROWS]],
+  ["prefixes", PREFIX_ROWS],
+  ["expiry", EXPIRY_ROWS],
 ]);
 
 const USAGE = `Usage: npm run bench -- keys [OPTIONS]
 
 Measures look-ups by key, reads by prefix and expiry, in about 70 minutes. It needs Linux, Go, and 12 GB of memory.
 
-  --parts LIST            look-ups,cluster,prefixes
+  --parts LIST            look-ups,cluster,prefixes,expiry
   --rows LIST             only these rows of the parts (default all)
   --systems LIST          proglog,proglog-default,nats; proglog has 256 MiB, and proglog-default, which
                           takes part only in the look-ups, has the default memory limit
@@ -53,7 +60,7 @@ Measures look-ups by key, reads by prefix and expiry, in about 70 minutes. It ne
   --peer-millions N       JetStream and proglog-default get at most this many keys or records (default 10)
   --cluster-millions N    the keys on three servers (default 10)
   --prefix-millions LIST  the numbers of records under prefixes (default 10,100)
-  --expiry-millions N     the keys that expire, and ten times the keys that are renewed (default 10)
+  --expiry-millions N     the keys that expire or are held, and ten times the keys that are renewed (default 10)
   --rounds N              the turns of each server (default 5)
   --seconds N             the time of a turn (default 4)
   --warm-up N             the seconds of load that proglog gets before each kind of read (default three turns)
@@ -70,7 +77,7 @@ ${[...ROWS_BY_PART].map(([part, rows]) => `  ${part.padEnd(24)}${rows}`).join("\
 function parseOptions() {
   return parseArgs({
     options: {
-      parts: { type: "string", default: "look-ups,cluster,prefixes" },
+      parts: { type: "string", default: "look-ups,cluster,prefixes,expiry" },
       rows: { type: "string" },
       systems: { type: "string", default: "proglog,proglog-default,nats" },
       millions: { type: "string", default: "1,10,100" },
@@ -190,10 +197,14 @@ async function main(options: Options): Promise<void> {
         : [];
     report(RESULTS_PATH, resultsOf(ofKeys, systems, notes), tablesOf);
     const ofPrefixes = hasAny(PREFIX_ROWS) ? await measurePrefixes(plan, prefixCases) : [];
-    const ofExpiry = new Samples();
-    await measureExpiry(plan, casesOf(prefixSystems, options["expiry-millions"]), ofExpiry);
-    const measured = [...ofPrefixes, ...ofExpiry.measurements];
-    report(PREFIXES_PATH, resultsOf(measured, prefixSystems, []), prefixTablesOf);
+    report(PREFIXES_PATH, resultsOf(ofPrefixes, prefixSystems, []), prefixTablesOf);
+    const expiring = prefixSystems.map((one) => ({
+      ...one,
+      configuration: EXPIRY_CONFIGURATIONS[one.client ?? one.name] ?? "",
+    }));
+    const measurements = await measureExpiry(plan, casesOf(expiring, options["expiry-millions"]));
+    const run = describeRun(machine, { rounds: 1, seconds: 0 }, expiring, []);
+    report(EXPIRY_PATH, { run, measurements }, expiryTableOf);
   });
 }
 
