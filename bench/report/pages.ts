@@ -8,6 +8,8 @@ import { RESULTS_PATH as JOBS_PATH, sectionsOf as jobSections } from "../jobs/re
 import { RESULTS_DIR, resultsPath } from "../kafka/publish.ts";
 import { overviewOf, steadySections } from "../kafka/tables.ts";
 import {
+  EXPIRY_PATH,
+  expiryTableOf,
   RESULTS_PATH as KEYS_PATH,
   tablesOf as keyTables,
   PREFIXES_PATH,
@@ -39,6 +41,7 @@ const TABLES = [
   { name: "archive", path: ARCHIVE_RESULTS_PATH, tableOf: archiveTableOf },
   { name: "keys", path: KEYS_PATH, tableOf: keyTables },
   { name: "prefixes", path: PREFIXES_PATH, tableOf: prefixTablesOf },
+  { name: "expiry", path: EXPIRY_PATH, tableOf: expiryTableOf },
   { name: "streams", path: STREAMS_PATH, tableOf: streamTable },
 ];
 
