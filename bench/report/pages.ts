@@ -78,8 +78,10 @@ export function findInconsistentResults(): string[] {
   const machineAt = (path: string) => read(path).run.machine.split(", load")[0];
   const [version, machine] = [versionAt(API_PATH), machineAt(API_PATH)];
   const pauses = readResults(PAUSES_PATH);
+  // Keys do not expire in 0.22.0.
+  const tables = TABLES.filter(({ path }) => path !== EXPIRY_PATH || version !== "0.22.0");
   const origins = [
-    ...TABLES.map(({ path }) => [path, versionAt(path), version]),
+    ...tables.map(({ path }) => [path, versionAt(path), version]),
     ...[...FAULTS.keys()].map((row) => {
       const result = pauses.find((one) => one.row === row);
       return [`${PAUSES_PATH} (${row})`, result?.versions.split(" ")[0], version];
