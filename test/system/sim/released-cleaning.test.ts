@@ -11,7 +11,7 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { MIB } from "../../../src/base/units.ts";
 import { makeRandom, seedsFromEnv } from "../../support/prng.ts";
-import { Mirror } from "../../topics/cleanup/mirror.ts";
+import { Mirror, shortSpill } from "../../topics/cleanup/mirror.ts";
 import { RemovingHistory, recordsInFiles } from "../../topics/cleanup/removing-history.ts";
 import { extractRevision } from "../released/extract.ts";
 
@@ -46,7 +46,7 @@ test("the cleaner leaves the same records in the files as version 0.22.0", async
     const history = new RemovingHistory(random);
     const old = new released.Mirror(random, limits, MIB);
     // They differ in whether the keys fit into memory, and whether records may be overwritten in place.
-    const mirrors = [MIB, 400, MIB, 400].map((keyBytesMax, at) =>
+    const mirrors = [MIB, 100, MIB, 100].map((keyBytesMax, at) =>
       Object.assign(new Mirror(random, limits, keyBytesMax), { featureLevel: 25 + (at >> 1) }),
     );
     const all = [old, ...mirrors];
@@ -67,7 +67,9 @@ test("the cleaner leaves the same records in the files as version 0.22.0", async
       const from = erasesTrimmed ? 0 : history.state.startOffset;
       const expected = await recordsInFiles(old, from);
       for (const [at, mirror] of mirrors.entries()) {
-        await mirror.compact();
+        // In every third round, the disk soon has no room for spilled keys.
+        const writeCount = (seed + round) % 3 === 0 ? at : Number.POSITIVE_INFINITY;
+        await mirror.compact({ spill: shortSpill(mirror.fs, writeCount) });
         const where = `seed ${seed}, round ${round}, replica ${at}`;
         assert.deepEqual(await recordsInFiles(mirror, from), expected, where);
         assert.equal(mirror.replica.cleaner.isDue, false, where);
