@@ -1,19 +1,17 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
-import { hasReason } from "../../base/errors.ts";
 import { type CompactedExtent, NOT_COMPACTED, type SegmentInfo } from "../../storage/log-types.ts";
 import { type FoundCopy, findCopy } from "../delays/copies.ts";
 import type { StoredPartition } from "../reading/reader.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
 import { erasesKeys } from "../state/erasure-point.ts";
 import type { PartitionState } from "../state/partition-state.ts";
-import { ExactRanges, rangesOf } from "../transactions/ranges.ts";
+import { ExactRanges } from "../transactions/ranges.ts";
 import type { VisitKey } from "./entries.ts";
 import { LatestOffsets } from "./latest-offsets.ts";
 import type { Pass, Piece } from "./pass.ts";
 import type { Rule, Sweep, Visit } from "./rule.ts";
-import { SpillFile } from "./spill-file.ts";
-import { SpilledKeys } from "./spilled-keys.ts";
+import { spillKeys } from "./spilled-keys.ts";
 
 /** What a step removes: superseded and aborted records below `end`, and tombstones below `tombstonesEnd`. */
 interface Step {
@@ -164,24 +162,15 @@ export class Compactor implements Rule {
    * @returns undefined when the disk has run out of room; the spill file is then gone
    */
   async #onDisk(step: Step, pass: Pass): Promise<Prepared | undefined> {
-    const { host, keyBytesMax } = pass;
     const scan = new KeyScan(this.#topic.state, pass, step.end);
     const segments = this.#topic.log.segments().filter(({ base }) => base < step.end);
     const bases = segments.map(({ base }) => base);
-    const file = new SpillFile(host.spill, (bytes) => host.pace(bytes));
-    pass.onEnd.push(() => file.close());
-    const keys = new SpilledKeys(file, { ...step, keyBytesMax, seed: host.seed, bases });
-    try {
-      for (const segment of segments)
-        await scan.read(segment, keys.add, keys.remove, () => file.flush());
-      await keys.resolve();
-    } catch (error) {
-      if (!hasReason(error, "DISK_FULL")) throw error;
-      await file.close();
-      this.#maySpill = false;
-      return undefined;
-    }
-    const find = async ({ first, end }: Visit) => rangesOf(await keys.removedIn(first, end));
+    const keys = await spillKeys(pass, { ...step, bases }, async ({ add, remove, flush }) => {
+      for (const segment of segments) await scan.read(segment, add, remove, flush);
+    });
+    this.#maySpill = keys !== undefined;
+    if (keys === undefined) return undefined;
+    const find = ({ first, end }: Visit) => keys.removedIn(first, end);
     return { ...step, scan, find, tombstoneCount: () => keys.tombstoneCount };
   }
 }

@@ -1,4 +1,10 @@
-import type { CompactedExtent } from "../../storage/log-types.ts";
+import type { Log } from "../../storage/log.ts";
+import { type CompactedExtent, NOT_COMPACTED } from "../../storage/log-types.ts";
+
+/** The log's next checkpoint saves this progress. */
+export function noteProgress(log: Pick<Log, "compacted">, changes: Partial<CompactedExtent>): void {
+  log.compacted = { ...(log.compacted ?? NOT_COMPACTED), ...changes };
+}
 
 /** Which tombstones of a topic have gone. */
 export interface TombstoneBounds {

@@ -1,11 +1,13 @@
 import { EMPTY_BYTES } from "../../base/bytes.ts";
-import { elementAt } from "../../base/errors.ts";
+import { elementAt, hasReason } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
 import { KIB } from "../../base/units.ts";
 import type { RecordKey } from "../records/key-hash.ts";
+import { type ExactRanges, rangesOf } from "../transactions/ranges.ts";
 import { seededHash, type VisitKey } from "./entries.ts";
 import { ABSENT, LatestOffsets } from "./latest-offsets.ts";
-import { Partitions, type SpillFile } from "./spill-file.ts";
+import type { Pass } from "./pass.ts";
+import { Partitions, SpillFile } from "./spill-file.ts";
 
 /** There are as many partitions as have a block of this size in memory, within the following limits. */
 const BLOCK_BYTES_MIN = 8 * KIB;
@@ -24,6 +26,30 @@ interface SpillOptions {
   readonly tombstonesEnd: number;
   /** Later tombstones stay even if they are superseded. */
   readonly keepsTombstones: boolean;
+}
+
+/**
+ * Compares the records that `addAll` adds, in a spill file that lasts until the pass ends.
+ * @returns undefined when the disk has run out of room; the file is then gone
+ */
+export async function spillKeys(
+  pass: Pass,
+  options: Omit<SpillOptions, "keyBytesMax" | "seed">,
+  addAll: (keys: SpilledKeys) => Promise<void>,
+): Promise<SpilledKeys | undefined> {
+  const { host, keyBytesMax } = pass;
+  const file = new SpillFile(host.spill, host.pace);
+  pass.onEnd.push(() => file.close());
+  const keys = new SpilledKeys(file, { ...options, keyBytesMax, seed: host.seed });
+  try {
+    await addAll(keys);
+    await keys.resolve();
+    return keys;
+  } catch (error) {
+    if (!hasReason(error, "DISK_FULL")) throw error;
+    await file.close();
+    return undefined;
+  }
 }
 
 /**
@@ -52,10 +78,24 @@ export class SpilledKeys {
     this.#removed = this.#newPartitions(options.bases.length);
   }
 
-  /** The caller flushes the file regularly. The copy of a delayed record is stored with a negative offset. */
+  /** The copy of a delayed record is added as by {@link addVictim}. */
   readonly add: VisitKey = (bytes, key, offset, isCopy = false) => {
-    this.#keys.add(this.#partitionOf(bytes, key, 1), bytes, key, isCopy ? -1 - offset : offset);
+    if (isCopy) this.addVictim(bytes, key, offset);
+    else this.#keys.add(this.#partitionOf(bytes, key, 1), bytes, key, offset);
   };
+
+  /**
+   * Adds a record that supersedes none, in any order. It is removed if {@link add} has got its key with an offset above `after`.
+   * Its entry has a negative offset. If `after` is another offset, an entry with that plus a half precedes it.
+   */
+  addVictim(bytes: Uint8Array, key: RecordKey, offset: number, after = offset): void {
+    const partition = this.#partitionOf(bytes, key, 1);
+    if (after !== offset) this.#keys.add(partition, bytes, key, -1 - (after + 0.5));
+    this.#keys.add(partition, bytes, key, -1 - offset);
+  }
+
+  /** It must be called regularly while records are added. */
+  readonly flush = (): Promise<void> => this.#file.flush();
 
   /** Adds an offset to the result. */
   readonly remove = (offset: number): void => {
@@ -68,15 +108,15 @@ export class SpilledKeys {
     await this.#removed.finish();
   }
 
-  /** The offsets to remove from `base` to below `end`, ascending. */
-  async removedIn(base: number, end: number): Promise<Float64Array> {
+  /** The offsets to remove from `base` to below `end`. */
+  async removedIn(base: number, end: number): Promise<ExactRanges> {
     const offsets: number[] = [];
     for (let at = this.#segmentOf(base); at <= this.#segmentOf(end - 1); at += 1) {
       await this.#removed.read(at, (_bytes, _key, offset) => {
         if (offset >= base && offset < end) offsets.push(offset);
       });
     }
-    return new Float64Array(offsets).sort();
+    return rangesOf(new Float64Array(offsets).sort());
   }
 
   /** Ends whatever the hashes are, because each level resolves at least one key of each partition. */
@@ -91,19 +131,23 @@ export class SpilledKeys {
         overflow.add(this.#partitionOf(bytes, key, level + 1), bytes, key, offset);
         return true;
       };
-      let hasCopies = false;
+      let hasVictims = false;
       await keys.read(partition, (bytes, key, offset) => {
-        hasCopies ||= offset < 0;
+        hasVictims ||= offset < 0;
         if (offset < 0 || overflows(bytes, key, offset)) return;
         const isAfterTombstone = keepsTombstones && latest.isDeleted(bytes, key);
         const previous = latest.set(bytes, key, offset);
         if (isAfterTombstone && previous >= tombstonesEnd) this.tombstoneCount += 1;
         else if (previous !== ABSENT) this.remove(previous);
       });
-      if (hasCopies) {
+      if (hasVictims) {
+        let after: number | undefined;
         await keys.read(partition, (bytes, key, stored) => {
           if (stored >= 0 || overflows(bytes, key, stored)) return;
-          if (latest.get(bytes, key) > -1 - stored) this.remove(-1 - stored);
+          const offset = -1 - stored;
+          const isRecord = Number.isInteger(offset);
+          if (isRecord && latest.get(bytes, key) > (after ?? offset)) this.remove(offset);
+          after = isRecord ? undefined : offset;
         });
       }
       latest.forEach((_bytes, { isDeletion }, offset) => {

@@ -1,9 +1,11 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
-import { NOT_COMPACTED } from "../../storage/log-types.ts";
+import type { VisitKey } from "../cleanup/entries.ts";
 import { LatestOffsets } from "../cleanup/latest-offsets.ts";
-import { type Pass, QUICK_RECORDS_MAX, type Range } from "../cleanup/pass.ts";
+import { type Pass, type Piece, QUICK_RECORDS_MAX, type Range } from "../cleanup/pass.ts";
+import { noteProgress } from "../cleanup/progress.ts";
 import type { Rule, Sweep } from "../cleanup/rule.ts";
+import { type SpilledKeys, spillKeys } from "../cleanup/spilled-keys.ts";
 import type { KeyIndex } from "../keys/key-index.ts";
 import { ALWAYS_WAIT, UNKNOWN } from "../keys/key-query.ts";
 import type { Tombstones } from "../keys/tombstones.ts";
@@ -18,6 +20,7 @@ import {
 import { ExactRanges, unionOf } from "../transactions/ranges.ts";
 import type { DeletedKeys } from "./erased-filter.ts";
 import { findCandidates, SEARCH_BYTES } from "./key-candidates.ts";
+import { KeyFilter } from "./key-filter.ts";
 import type { SupersededRecords } from "./superseded-records.ts";
 
 /** Tombstones that are listed at once. A quick pass takes no more. */
@@ -27,13 +30,23 @@ const LISTED_MAX = 1_000;
 const OFFSETS_PART = 1 / 4;
 const CANDIDATE_BYTES = 24;
 
-/** As many deleted keys as fit into memory. */
-interface Part extends DeletedKeys {
-  /** The offsets that may have records of these keys. Undefined means all. */
-  readonly candidates: ExactRanges | undefined;
-  /** See `SupersededRecords.endOffset`. */
-  readonly supersededEnd: number;
+/** The part of that memory which rules out the records of other keys while they are spilled. */
+const FILTER_PART = 1 / 4;
+
+/** The erased records for the tombstones below `endOffset`. */
+interface Found extends Pick<Sweep, "end" | "find"> {
+  readonly endOffset: number;
 }
+
+/** Collects deleted keys. */
+interface KeyTable {
+  readonly add: VisitKey;
+  isFull?(): boolean;
+  flush?(): Promise<void>;
+}
+
+/** Looks at a record. @param after see `findErasable` @returns whether it is known to be erased */
+type JudgeRecord = (bytes: Uint8Array, key: RecordKey, offset: number, after: number) => boolean;
 
 /** The members of a replica that the erasure uses. */
 interface Sources {
@@ -46,8 +59,8 @@ interface Sources {
 }
 
 /**
- * The rule that erases the records of deleted keys: see `state/erasure-point.ts`. If the keys do not fit into memory, it first
- * collects the offsets for each part of them, so that the files still change only once.
+ * The rule that erases the records of deleted keys: see `state/erasure-point.ts`. Keys that do not fit into memory are spilled
+ * to disk. Only when that has no room, each pass takes as many as fit.
  */
 export class KeyEraser implements Rule {
   readonly canBeQuick = true;
@@ -70,8 +83,7 @@ export class KeyEraser implements Rule {
   }
 
   set #doneOffset(keysErasedOffset: number) {
-    const { log } = this.#topic;
-    log.compacted = { ...(log.compacted ?? NOT_COMPACTED), keysErasedOffset };
+    noteProgress(this.#topic.log, { keysErasedOffset });
   }
 
   get isDue(): boolean {
@@ -91,83 +103,119 @@ export class KeyEraser implements Rule {
     if (pass.isQuick && (point === this.#slowPoint || keys.isFarBehind)) return undefined;
     this.#mustScan ||= log.compacted?.keysErasedOffset === 0;
     keys.followState();
-    let part = await this.#nextPart(point, this.#doneOffset, pass);
-    if (pass.isQuick && (part.candidates === undefined || part.endOffset < point.endOffset)) {
+    const found =
+      (await this.#inMemory(point, pass)) ??
+      (pass.isQuick
+        ? undefined
+        : ((await this.#onDisk(point, pass)) ?? (await this.#inMemory(point, pass, true))));
+    if (found === undefined) {
       this.#slowPoint = point;
       return undefined;
     }
-    let earlier = new ExactRanges();
-    while (part.endOffset < point.endOffset) {
-      const bytesMax = OFFSETS_PART * pass.keyBytesMax - earlier.memoryBytes;
-      const found = await this.#find(part, [0, this.#endOf(part)], pass, bytesMax);
-      // With so many offsets, the remaining keys need another pass.
-      if (found.memoryBytes > bytesMax) break;
-      earlier = unionOf(earlier, found);
-      part = await this.#nextPart(point, part.endOffset, pass, part.deleted);
-    }
-    // The other rules keep a minimum, so that they advance.
-    const usedBytes = part.deleted.usedBytes + earlier.memoryBytes;
-    pass.keyBytesMax = Math.max(pass.keyBytesMax - usedBytes, pass.keyBytesMax / 4);
-    this.deletedKeys = part;
-    pass.onEnd.push(() => {
-      this.deletedKeys = undefined;
-    });
     return {
-      end: Math.max(this.#endOf(part), earlier.end),
-      find: async ({ first, end }) => {
-        const found = await this.#find(part, [first, Math.min(end, this.#endOf(part))], pass);
-        return unionOf(found, earlier.slice(first, end));
-      },
+      ...found,
       removed: (offsets) => this.#cancelWaiting(offsets, pass),
       finish: () => {
         const isRepaired = log.repairedFrom !== Number.POSITIVE_INFINITY;
         const repeated = isRepaired ? 0 : repeatedFrom(point, state.keyErasure);
-        this.#doneOffset = Math.min(part.endOffset, repeated);
+        this.#doneOffset = Math.min(found.endOffset, repeated);
         this.#mustScan &&= this.#doneOffset < point.endOffset;
       },
       saved: () => void keys.followState(),
     };
   }
 
-  /** No record from this offset on is erased for the part. Only the copies of delayed records can follow their tombstones. */
-  #endOf({ point, endOffset, supersededEnd }: Part): number {
+  /** @returns undefined if a quick pass would need a scan, or if not all keys fit and it may not take a part of them */
+  async #inMemory(point: KeyErasure, pass: Pass, takesPart = false): Promise<Found | undefined> {
+    const firstOffset = this.#doneOffset;
+    const deleted = new LatestOffsets((1 - OFFSETS_PART) * pass.keyBytesMax, pass.host.seed);
+    const endOffset = await this.#readTombstones(point, firstOffset, pass, {
+      add: (bytes, key, offset) => deleted.set(bytes, key, offset),
+      isFull: () => deleted.isFull || (pass.isQuick && deleted.count > LISTED_MAX),
+    });
+    const isWhole = endOffset >= point.endOffset;
+    if (!isWhole && !takesPart) return undefined;
+    const supersededEnd = this.#sources.superseded.endOffset;
+    const candidates = supersededEnd === 0 ? await this.#candidatesOf(deleted, pass) : undefined;
+    if (pass.isQuick && candidates === undefined) return undefined;
+    // The other rules keep a minimum, so that they advance.
+    pass.keyBytesMax = Math.max(pass.keyBytesMax - deleted.usedBytes, pass.keyBytesMax / 4);
+    this.deletedKeys = { deleted, firstOffset, endOffset, point };
+    pass.onEnd.push(() => {
+      this.deletedKeys = undefined;
+    });
+    // Only the copies of delayed records can follow their tombstones.
     const hasCopies = this.#topic.state.delays.copies.end > 0;
-    const isLast = endOffset >= point.endOffset;
-    return Math.max(hasCopies || isLast ? point.recordsEnd : endOffset, supersededEnd);
+    const end = Math.max(hasCopies || isWhole ? point.recordsEnd : endOffset, supersededEnd);
+    const isDeleted: JudgeRecord = (bytes, key, _offset, after) =>
+      after < endOffset && deleted.get(bytes, key) > after;
+    const find: Sweep["find"] = async (visit) => {
+      const range: Range = [visit.first, Math.min(visit.end, end)];
+      const erased = new ExactRanges();
+      const remove = (offset: number) => erased.push(offset, offset + 1);
+      for (const read of candidates?.between(...range) ?? [range])
+        for await (const piece of pass.pieces(read))
+          await this.#judge(piece, supersededEnd, isDeleted, remove);
+      return erased;
+    };
+    return { endOffset, end, find };
   }
 
-  /** Reads as many of the tombstones from `firstOffset` on as fit into memory. */
-  async #nextPart(
-    point: KeyErasure,
-    firstOffset: number,
-    pass: Pass,
-    deleted = new LatestOffsets((1 - OFFSETS_PART) * pass.keyBytesMax, pass.host.seed),
-  ): Promise<Part> {
-    const { endOffset: end } = point;
-    const { tombstones, superseded } = this.#sources;
-    const isFull = () => deleted.isFull || (pass.isQuick && deleted.count > LISTED_MAX);
-    deleted.clear();
+  /**
+   * Reads the topic once, and compares the keys in a spill file. That has little more than the erased records.
+   * @returns undefined when the disk has run out of room
+   */
+  async #onDisk(point: KeyErasure, pass: Pass): Promise<Found | undefined> {
+    const supersededEnd = this.#sources.superseded.endOffset;
+    const { endOffset } = point;
+    const end = Math.max(point.recordsEnd, supersededEnd);
+    const addAll = async (keys: SpilledKeys) => {
+      const filter = new KeyFilter(FILTER_PART * pass.keyBytesMax, pass.host.seed);
+      // These need no second entry.
+      const added = new ExactRanges();
+      const add: VisitKey = (bytes, key, offset) => {
+        keys.add(bytes, key, offset);
+        filter.add(bytes, key);
+        if (added.memoryBytes < OFFSETS_PART * pass.keyBytesMax) added.push(offset, offset + 1);
+      };
+      await this.#readTombstones(point, this.#doneOffset, pass, { add, flush: keys.flush });
+      const spill: JudgeRecord = (bytes, key, offset, after) => {
+        if (after < endOffset && !added.has(offset) && filter.mayHave(bytes, key))
+          keys.addVictim(bytes, key, offset, after);
+        return false;
+      };
+      for await (const piece of pass.pieces([0, end])) {
+        await this.#judge(piece, supersededEnd, spill, keys.remove);
+        await keys.flush();
+      }
+    };
+    const bases = this.#topic.log.segments().map(({ base }) => base);
+    const keys = await spillKeys(pass, { bases, tombstonesEnd: 0, keepsTombstones: false }, addAll);
+    return keys && { endOffset, end, find: (visit) => keys.removedIn(visit.first, visit.end) };
+  }
+
+  /** Passes the keys of the tombstones from `firstOffset` on to `table`, in order. @returns the offset at which it has stopped */
+  async #readTombstones(point: KeyErasure, firstOffset: number, pass: Pass, table: KeyTable) {
+    const { tombstones } = this.#sources;
     let from = firstOffset;
-    while (from < end && !isFull()) {
+    while (from < point.endOffset && !table.isFull?.()) {
       let offsets = await tombstones.list(erasedRangeOf(point, from), LISTED_MAX, ALWAYS_WAIT);
-      if (offsets === UNKNOWN || offsets.length === 0) from = end;
-      else
-        while (offsets.length > 0 && !isFull()) {
-          const keys = await tombstones.firstKeysAt(offsets, point);
-          let keyBytes = 0;
-          for (const [at, key] of keys.entries()) {
-            if (isFull()) break;
-            const offset = offsets[at]!;
-            if (key) deleted.set(key, { start: 0, end: key.length, isDeletion: true }, offset);
-            [from, keyBytes] = [offset + 1, keyBytes + (key?.length ?? 0)];
-          }
-          await pass.host.pace(keyBytes);
-          offsets = offsets.slice(keys.length);
+      if (offsets === UNKNOWN || offsets.length === 0) return point.endOffset;
+      while (offsets.length > 0 && !table.isFull?.()) {
+        const keys = await tombstones.firstKeysAt(offsets, point);
+        let keyBytes = 0;
+        for (const [at, key] of keys.entries()) {
+          if (table.isFull?.()) break;
+          const offset = offsets[at]!;
+          if (key) table.add(key, { start: 0, end: key.length, isDeletion: true }, offset);
+          [from, keyBytes] = [offset + 1, keyBytes + (key?.length ?? 0)];
         }
+        await table.flush?.();
+        await pass.host.pace(keyBytes);
+        offsets = offsets.slice(keys.length);
+      }
     }
-    const supersededEnd = superseded.endOffset;
-    const candidates = supersededEnd === 0 ? await this.#candidatesOf(deleted, pass) : undefined;
-    return { deleted, firstOffset, endOffset: from, point, candidates, supersededEnd };
+    return from;
   }
 
   /** @returns undefined if a scan costs less, or the key index cannot find all records */
@@ -191,24 +239,21 @@ export class KeyEraser implements Rule {
     return all.rangeCount <= countMax ? all : undefined;
   }
 
-  /** The erased records in a range. It ends early when the result takes more memory than `bytesMax`. */
-  async #find(part: Part, range: Range, pass: Pass, bytesMax = Number.POSITIVE_INFINITY) {
-    const { candidates, deleted, endOffset, supersededEnd } = part;
-    const erased = new ExactRanges();
+  /** Calls `remove` with the offsets of the superseded records, and of those that `isErased` selects. */
+  async #judge(
+    piece: Piece,
+    supersededEnd: number,
+    isErased: JudgeRecord,
+    remove: (offset: number) => void,
+  ): Promise<void> {
+    const { bytes, starts, ends, offsets, count } = piece;
+    const superseded = await this.#sources.superseded.among(piece, supersededEnd);
     const key: RecordKey = { start: 0, end: 0, isDeletion: false };
-    for (const read of candidates?.between(...range) ?? [range])
-      for await (const piece of pass.pieces(read)) {
-        const { bytes, starts, ends, offsets, count } = piece;
-        const superseded = await this.#sources.superseded.among(piece, supersededEnd);
-        for (let at = 0; at < count; at += 1) {
-          const offset = offsets[at]!;
-          const after = findErasable(bytes, starts[at]!, ends[at]!, offset, key);
-          const isDeleted = after < endOffset && deleted.get(bytes, key) > after;
-          if (isDeleted || superseded.has(offset)) erased.push(offset, offset + 1);
-        }
-        if (erased.memoryBytes > bytesMax) return erased;
-      }
-    return erased;
+    for (let at = 0; at < count; at += 1) {
+      const offset = offsets[at]!;
+      const after = findErasable(bytes, starts[at]!, ends[at]!, offset, key);
+      if (superseded.has(offset) || isErased(bytes, key, offset, after)) remove(offset);
+    }
   }
 
   /** Without this, erased records would count as delayed until they are due, and be canceled then. */

@@ -1,6 +1,6 @@
-import { NOT_COMPACTED } from "../../storage/log-types.ts";
 import { isBehind, wantsCompaction } from "../cleanup/compactor.ts";
 import type { Pass, VisitRecord } from "../cleanup/pass.ts";
+import { noteProgress } from "../cleanup/progress.ts";
 import type { Rule, Sweep } from "../cleanup/rule.ts";
 import { type FoundCopy, findCopy, notBeforeOf } from "../delays/copies.ts";
 import { Schedule } from "../delays/schedule.ts";
@@ -39,8 +39,7 @@ export class OrphanEraser implements Rule {
         ),
       finish() {
         // A repair may have brought back a copy.
-        if (log.repairedFrom >= end)
-          log.compacted = { ...(log.compacted ?? NOT_COMPACTED), orphanErasureId };
+        if (log.repairedFrom >= end) noteProgress(log, { orphanErasureId });
       },
     };
   }

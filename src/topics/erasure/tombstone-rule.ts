@@ -1,7 +1,7 @@
 import { newEnvelope, readHead } from "../../storage/frame.ts";
 import type { StoredFrames } from "../../storage/frame-run.ts";
-import { NOT_COMPACTED } from "../../storage/log-types.ts";
 import type { Pass, VisitRecord } from "../cleanup/pass.ts";
+import { noteProgress } from "../cleanup/progress.ts";
 import type { Rule, Sweep } from "../cleanup/rule.ts";
 import type { KeyIndex } from "../keys/key-index.ts";
 import { ALWAYS_WAIT, UNKNOWN } from "../keys/key-query.ts";
@@ -58,7 +58,7 @@ export class TombstoneRule implements Rule {
       finish: () => {
         // A repair may have brought tombstones back.
         if (log.repairedFrom !== Number.POSITIVE_INFINITY) return;
-        log.compacted = { ...(log.compacted ?? NOT_COMPACTED), tombstonesMark: removed.mark };
+        noteProgress(log, { tombstonesMark: removed.mark });
       },
     };
   }

@@ -60,6 +60,28 @@ test("a segment is rewritten once for compaction and for more deleted keys than 
   assert.equal((await recordsInFiles(mirror)).length, 401);
 });
 
+test("the work for more deleted keys than fit into memory grows linearly", async () => {
+  const bytesPerKey = async (count: number) => {
+    const history = erasingHistory();
+    const keys = keysOf(2 * count);
+    history.append(keys.map((key) => ({ key, value: "-".repeat(100) })));
+    erase(
+      history,
+      keys.filter((_, at) => at % 2 === 0),
+    );
+    const mirror = await open(history, { ...SMALL, segmentBytesMax: MIB }, 8 * KIB);
+    let bytes = 0;
+    const pace = async (more: number) => {
+      bytes += more;
+    };
+    await mirror.compact({ pace });
+    assert.equal((await recordsInFiles(mirror)).length, 2 * count);
+    return bytes / count;
+  };
+  const [few, many] = [await bytesPerKey(500), await bytesPerKey(2_000)];
+  assert.ok(many < 1.25 * few, `${few} and ${many} bytes for each key`);
+});
+
 test("small erasures read little, rewrite nothing, and leave the open segment open", async (t) => {
   const history = erasingHistory();
   const value = "-".repeat(4 * KIB);
@@ -88,7 +110,8 @@ test("small erasures read little, rewrite nothing, and leave the open segment op
   assert.equal((await recordsInFiles(mirror)).length, 1_000 - 3 * 4 + 3);
 });
 
-test("a small erasure finds the copies of trimmed delayed records without a scan", async () => {
+/** It ends with the copies of two trimmed delayed records, of the keys "ann" and "bob". */
+function delayingHistory(beforeCopies = (_history: History) => {}): History {
   const history = erasingHistory();
   const headers = [{ name: NOT_BEFORE_HEADER, value: encodeText("4000000000000000") }];
   const bodies = ["ann", "bob"].map((key) =>
@@ -104,9 +127,24 @@ test("a small erasure finds the copies of trimmed delayed records without a scan
     fencingToken: undefined,
   });
   for (const key of keysOf(250)) history.append([{ key, value: "-".repeat(4 * KIB) }]);
+  beforeCopies(history);
   const copies = bodies.map((body, offset) => copyOf(body, offset));
-  history.add({ kind: "release", seenOffset: 252, lost: [], copies });
+  history.add({ kind: "release", seenOffset: history.state.nextOffset, lost: [], copies });
   history.add({ kind: "trim", beforeOffset: 2 });
+  return history;
+}
+
+test("a spilled tombstone erases the later copy of an earlier delayed record", async () => {
+  const history = delayingHistory((one) => one.append([{ key: "ann", value: undefined }]));
+  erase(history, keysOf(20));
+  const mirror = await open(history, { ...SMALL, segmentBytesMax: MIB }, 200);
+  await mirror.compact();
+  const offsets = (await recordsInFiles(mirror, 252)).map((one) => Number.parseInt(one, 10));
+  assert.deepEqual(offsets.slice(0, 3), [252, 254, 255]);
+});
+
+test("a small erasure finds the copies of trimmed delayed records without a scan", async () => {
+  const history = delayingHistory();
   erase(history, ["ann"]);
   const mirror = await open(history, { ...SMALL, segmentBytesMax: MIB });
   const host = plainHost(mirror.fs, () => mirror.checkpoint());
