@@ -16,7 +16,7 @@ import { CRC_BYTES, HEAD_BYTES_MAX, mayOverwrite } from "./frame.ts";
 import { joinPath, REDO_NAME, storeName } from "./layout.ts";
 import { bytesOfPatch, type Patch } from "./patches.ts";
 
-export interface Redo {
+interface Redo {
   readonly base: Offset;
   readonly generation: number;
   /** In the order of their positions. */

@@ -10,7 +10,11 @@
 
 import { ProglogError } from "../../base/errors.ts";
 import { KIB } from "../../base/units.ts";
-import { coveredCountOf, mayHaveTrimmedTombstones } from "../../topics/state/erasure-point.ts";
+import {
+  coveredCountOf,
+  mayHaveTrimmedTombstones,
+  rewrittenCountOf,
+} from "../../topics/state/erasure-point.ts";
 import { hasRemovedRecords } from "../../topics/state/leftovers.ts";
 import type { NodeContext } from "../context.ts";
 import type { LocalReplica, Reconciler } from "../replicas/reconciler.ts";
@@ -112,8 +116,8 @@ export class JournalPurge {
 
   /** No file of this server has the records of an erasure with this `coveredCountOf`. */
   erasedOffsetOf(replica: LocalReplica): number {
-    const { savedKeysErasedOffset, state } = replica.machine;
-    const rewritten = coveredCountOf(state.keyErasure, savedKeysErasedOffset);
+    const { state } = replica.machine;
+    const rewritten = rewrittenCountOf(replica.machine);
     if (!this.#hasErased(replica)) return rewritten;
     // Erasures may follow each other without a pause, so the earlier ones must count as finished.
     const { coveredCount } = this.#lastOf(replica);
@@ -259,7 +263,7 @@ export class JournalPurge {
           startOffset: machine.state.startOffset,
           savedKeysErasedOffset: machine.savedKeysErasedOffset,
           erasureCount: machine.erasureCount,
-          coveredCount: coveredCountOf(machine.state.keyErasure, machine.savedKeysErasedOffset),
+          coveredCount: rewrittenCountOf(machine),
           abortedEnd: machine.abortedEraser.savedEnd,
           atMs: purge.atMs,
         };

@@ -3,6 +3,7 @@ import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import type { PartitionPlacement, ReplicaPlace } from "../../metadata/members.ts";
 import type { CoreStatus } from "../../raft/core.ts";
 import { NODE_FILE_NAME, topicDir } from "../../storage/layout.ts";
+import { rewrittenCountOf } from "../../topics/state/erasure-point.ts";
 import { type Behind, TOPIC_IDS_MAX } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
 import { splitTag } from "../peers/protocol.ts";
@@ -15,7 +16,6 @@ import { keyIndexHandlers } from "./key-indexer.ts";
 import { type LaggingReplica, missingBytesOf } from "./missing-bytes.ts";
 import type { OtherReplica } from "./open-cases.ts";
 import { OutcomeChecks } from "./outcome-checks.ts";
-import { rewrittenCountOf } from "./trim-hold.ts";
 import { Verdicts } from "./verdicts.ts";
 
 /** Topics that one look takes, in turn: each costs a system call. */

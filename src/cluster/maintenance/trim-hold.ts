@@ -6,8 +6,7 @@
 import { ProglogError } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import { membersOf } from "../../raft/core.ts";
-import type { PartitionMachine } from "../../topics/replica/partition-machine.ts";
-import { coveredCountOf } from "../../topics/state/erasure-point.ts";
+import { coveredCountOf, rewrittenCountOf } from "../../topics/state/erasure-point.ts";
 import { erasedBelow, firstAddedBy } from "../../topics/state/tombstone-removal.ts";
 import type { LocalNode } from "../local-node.ts";
 import { callReplicas } from "../peers/replica-calls.ts";
@@ -15,11 +14,6 @@ import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { KeyErasurePlanner } from "./key-erasure.ts";
 
 const PAUSE_MS = 100;
-
-/** The `coveredCountOf` that the files of the replica have reached. */
-export function rewrittenCountOf({ savedKeysErasedOffset, state }: PartitionMachine): number {
-  return coveredCountOf(state.keyErasure, savedKeysErasedOffset);
-}
 
 /** The replicas that a leader has found to be down in its term. */
 interface Absences {

@@ -11,7 +11,7 @@ import type { RecordKey } from "../records/key-hash.ts";
  *     | offset f64 | 2 * key bytes + tombstone u32 | key |
  *     +------------+-------------------------------+-----+
  */
-export const ENTRY_HEADER_BYTES = 12;
+const ENTRY_HEADER_BYTES = 12;
 const SIZE_AT = 8;
 
 /** Longer keys are copied with `set`, which needs a view of them. */

@@ -219,6 +219,14 @@ export function coveredCountOf(point: KeyErasure, offset = point.endOffset): num
   return offset - countPostponed(point, offset) + (point.repeatedCount ?? 0);
 }
 
+/** The {@link coveredCountOf} that the files of a replica have reached. */
+export function rewrittenCountOf(replica: {
+  readonly state: Pick<ErasingState, "keyErasure">;
+  readonly savedKeysErasedOffset: number;
+}): number {
+  return coveredCountOf(replica.state.keyErasure, replica.savedKeysErasedOffset);
+}
+
 /** Whether the trims since `startOffset` may have removed tombstones that were waiting. No erasure then follows for them. */
 export function mayHaveTrimmedTombstones(state: ErasingState, startOffset: number): boolean {
   const range = waitingRangeOf({
