@@ -23,6 +23,7 @@ import {
 } from "../pauses/report.ts";
 import { RESULTS_PATH as STREAMS_PATH, tableOf as streamTable } from "../streams/report.ts";
 import { ARCHIVE_RESULTS_PATH, archiveTableOf } from "./archive.ts";
+import { erasureSection } from "./erasure.ts";
 import { headlineTablesOf } from "./headlines.ts";
 
 const PAGES = ["docs/reference/benchmarks.md", "README.md"];
@@ -61,6 +62,7 @@ export function generatedFiles(): Map<string, string> {
   const sections: Record<string, string> = {
     ...apiSections(comparisons.api),
     pauses: `${pauses}\n\n${machine}`,
+    erasure: erasureSection(),
     headlines: headlineTablesOf(comparisons),
   };
   for (const { name, path, tableOf } of TABLES)
