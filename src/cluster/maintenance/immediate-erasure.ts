@@ -19,8 +19,8 @@ import { hasRemovedRecords } from "../../topics/state/leftovers.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import type { ErasureCall, NamedJob } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
-import { callReplicas } from "../peers/replica-calls.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
+import { askReplica } from "./ask-replica.ts";
 import type { WantedErasure } from "./journal-purge.ts";
 import type { KeyErasurePlanner, Scope } from "./key-erasure.ts";
 import { allowTrimmedErasure, eraseAborted } from "./leftover-erasure.ts";
@@ -197,10 +197,7 @@ export class ImmediateErasure {
     const ask = async (replicaId: number) => {
       const request = { ...wanted, replicaId };
       if (replicaId === this.#replica.entry.replicaId) return node.purge.finish(request);
-      const nodeId = node.raft.nodeOf(wanted.partitionId, replicaId);
-      if (nodeId === undefined || node.directory.isUp(nodeId) === false) return false;
-      const asking = callReplicas(node.peers, { nodeId, signal }, "finishErasure", request);
-      return await asking.catch(node.errors.tolerate("attempt"));
+      return await askReplica(node, { ...request, signal }, "finishErasure", request);
     };
     await Promise.all(
       this.#unfinishedIds().map(async (replicaId) => {

@@ -12,8 +12,8 @@ import {
   firstAddedBy,
 } from "../../topics/state/tombstone-removal.ts";
 import type { LocalNode } from "../local-node.ts";
-import { callReplicas } from "../peers/replica-calls.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
+import { askReplica } from "./ask-replica.ts";
 import type { KeyErasurePlanner } from "./key-erasure.ts";
 
 /** The leader's part in the removal of tombstones: see `topics/state/tombstone-removal.ts`. */
@@ -82,20 +82,13 @@ export class TombstonePlanner {
     { entry, raft, checkpointer }: LocalReplica,
     own: ErasedTombstones,
   ): Promise<ErasedTombstones | undefined> {
-    const { directory, errors, peers } = this.#node;
     const { conf, term } = raft;
     let erased = own;
     for (const replicaId of membersOf(conf)) {
       if (replicaId === checkpointer.replicaId) continue;
-      const nodeId = this.#node.raft.nodeOf(entry.id, replicaId);
-      if (nodeId === undefined || directory.isUp(nodeId) === false) return undefined;
-      const [peer, request] = [
-        { nodeId, signal: this.#signal },
-        { partitionId: entry.id, replicaId },
-      ];
-      const theirs = await callReplicas(peers, peer, "tombstones", request).catch(
-        errors.tolerate(entry.id),
-      );
+      const request = { partitionId: entry.id, replicaId };
+      const asked = { ...request, signal: this.#signal };
+      const theirs = await askReplica(this.#node, asked, "tombstones", request);
       if (!theirs) return undefined;
       erased = commonOf(erased, theirs.erased);
     }

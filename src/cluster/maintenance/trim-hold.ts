@@ -9,8 +9,8 @@ import { membersOf } from "../../raft/core.ts";
 import { coveredCountOf, rewrittenCountOf } from "../../topics/state/erasure-point.ts";
 import { erasedBelow, firstAddedBy } from "../../topics/state/tombstone-removal.ts";
 import type { LocalNode } from "../local-node.ts";
-import { callReplicas } from "../peers/replica-calls.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
+import { askReplica } from "./ask-replica.ts";
 import type { KeyErasurePlanner } from "./key-erasure.ts";
 
 const PAUSE_MS = 100;
@@ -93,14 +93,14 @@ export class TrimHold {
     return nodeId === undefined || this.#node.directory.isUp(nodeId) === false;
   }
 
-  async #ask(replica: LocalReplica, replicaId: number): Promise<number | undefined> {
-    const { errors, peers, raft } = this.#node;
-    const { entry, machine } = replica;
+  async #ask({ entry, machine }: LocalReplica, replicaId: number): Promise<number | undefined> {
     if (replicaId === entry.replicaId) return rewrittenCountOf(machine);
-    const nodeId = raft.nodeOf(entry.id, replicaId);
-    if (nodeId === undefined || this.#isDown(replica, replicaId)) return undefined;
-    const asking = callReplicas(peers, { nodeId, signal: undefined }, "rewritten", entry.id);
-    return await asking.catch(errors.tolerate("attempt"));
+    return await askReplica(
+      this.#node,
+      { partitionId: entry.id, replicaId },
+      "rewritten",
+      entry.id,
+    );
   }
 }
 

@@ -63,7 +63,7 @@ const REPLICA_CALLS = {
   },
 };
 
-type ReplicaCalls = typeof REPLICA_CALLS;
+export type ReplicaCalls = typeof REPLICA_CALLS;
 
 export type ReplicaHandlers = {
   readonly [K in keyof ReplicaCalls]: (
