@@ -10,7 +10,7 @@ import { runProduct } from "../product/run.ts";
 
 const SEEDS = seedsFromEnv([2, 7]);
 /** These run only as long as a rare operation has not happened. */
-const SPARE_SEEDS = [1, 5, 4, 9, 11, 13, 15, 17, 19, 3];
+const SPARE_SEEDS = [11, 1, 5, 4, 9, 13, 15, 17, 19, 3];
 
 test("transactions are atomic and pipelines exactly-once for every reader, under random faults", async () => {
   const declared = TRANSACTION_FEATURES.flatMap(({ counts }) => counts);
