@@ -15,6 +15,12 @@ const COPIES_MAX = 3;
 /** It may retain this much more, for its connections and for what the runtime compiles meanwhile. */
 const SLACK_BYTES = 1.5 * MIB;
 
+/**
+ * For a repeated measurement. The buffers of responses that the kernel has taken can survive two major collections, whereas
+ * what a request still holds survives all.
+ */
+const MAJOR_COLLECTIONS_MAX = 4;
+
 /** A budget counts a message before it refuses the next one, and a single message may be larger than a budget. */
 const MESSAGE_BYTES_MAX = 2 * MIB;
 
@@ -123,13 +129,13 @@ export class Accounting {
       let found = await this.#checkCell(row, sender, cell);
       // A cache or a buffer of the journal may be released between the two measurements. A fault would come again.
       for (let left = this.#repeats; left > 0 && found.some((one) => RETAINS.test(one)); left -= 1)
-        found = await this.#checkCell(row, sender, cell);
+        found = await this.#checkCell(row, sender, cell, MAJOR_COLLECTIONS_MAX);
       faults.push(...found.map((fault) => `${nameOf(cell)}: ${fault}`));
     }
     return faults;
   }
 
-  async #checkCell(row: Row, sender: Sender, cell: Cell): Promise<string[]> {
+  async #checkCell(row: Row, sender: Sender, cell: Cell, collectionsMax = 1): Promise<string[]> {
     const server = this.#server;
     const { callers, count, manners } = cell;
     const sent = await Promise.all(
@@ -152,7 +158,8 @@ export class Accounting {
       // A collection of the young generation is much cheaper, and often enough to pass.
       held = await server.measure("minor");
       seen.push(held);
-      if (this.#excessOf(held) > 0) held = await server.measure("major");
+      for (let left = collectionsMax; left > 0 && this.#excessOf(held) > 0; left -= 1)
+        held = await server.measure("major");
       if (count === row.count)
         await server.scene.serveBystander().catch((error) => faults.push(`bystander: ${error}`));
       for (const { caller, flood } of read) {
