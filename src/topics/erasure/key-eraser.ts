@@ -103,11 +103,11 @@ export class KeyEraser implements Rule {
     if (pass.isQuick && (point === this.#slowPoint || keys.isFarBehind)) return undefined;
     this.#mustScan ||= log.compacted?.keysErasedOffset === 0;
     keys.followState();
-    const found =
-      (await this.#inMemory(point, pass)) ??
-      (pass.isQuick
-        ? undefined
-        : ((await this.#onDisk(point, pass)) ?? (await this.#inMemory(point, pass, true))));
+    let found = await this.#inMemory(point, pass);
+    if (!pass.isQuick) {
+      found ??= await this.#onDisk(point, pass);
+      found ??= await this.#inMemory(point, pass, true);
+    }
     if (found === undefined) {
       this.#slowPoint = point;
       return undefined;

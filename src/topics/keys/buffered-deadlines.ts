@@ -56,8 +56,13 @@ export class BufferedDeadlines {
       const entry = order[at]!;
       const second = entry < seconds.length ? seconds[entry]! : 0;
       if (second < first) continue;
-      if (second >= end) next = Math.min(next, second);
-      else if (bySecond.get(second)?.push(entry) === undefined) bySecond.set(second, [entry]);
+      if (second >= end) {
+        next = Math.min(next, second);
+        continue;
+      }
+      const entries = bySecond.get(second);
+      if (entries === undefined) bySecond.set(second, [entry]);
+      else entries.push(entry);
     }
     const found = [...bySecond]
       .map(([second, entries]) => ({ listedUs: (second - 1) * SECOND_US, entries }))
