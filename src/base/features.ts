@@ -29,6 +29,7 @@ export const FEATURES = {
   keyExpiry: [26, "A key can expire."],
   deletionCause: [26, "`DeleteKeys` begins the erasure of its keys at once."],
   overwriting: [26, "An erasure overwrites records in place."],
+  splits: [26, "A topic that is partitioned by key can grow."],
 } as const;
 
 type Feature = keyof typeof FEATURES;

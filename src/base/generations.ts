@@ -1,4 +1,4 @@
-/* The IDs of a topic that has grown, and of its partitions (ADR 57). */
+/* The IDs of a topic that has grown, and of its partitions (ADR 57, ADR 109). */
 
 import { partitionIdOf } from "./partitions.ts";
 
@@ -8,6 +8,8 @@ export interface Generation {
   readonly id: number;
   readonly partitionCount: number;
   readonly createTimeUs: number;
+  /** It began with a split, so the topic is partitioned by key. Either all generations after the first have this, or none. */
+  readonly isSplit?: true;
 }
 
 /** Oldest first. Undefined for a topic that has never grown. */
@@ -30,4 +32,9 @@ export function ownIdOf(topicId: number, generations: Generations, partition: nu
 /** All IDs that a topic has had. */
 export function topicIdsOf(topicId: number, generations: Generations): number[] {
   return generations?.map(({ id }) => id) ?? [topicId];
+}
+
+/** Whether the topic has grown by splitting its partitions. */
+export function hasSplit(generations: Generations): boolean {
+  return generations?.at(-1)?.isSplit === true;
 }

@@ -134,6 +134,13 @@ const SECTIONS: readonly Section[] = [
     write: (writer, { topics }) => topics.writeGenerations(writer),
     read: (reader, { topics }) => topics.readGenerations(reader),
   },
+  {
+    version: 12,
+    level: STORED_LEVELS.splits,
+    isUsed: ({ topics }) => topics.splitTopics().length > 0,
+    write: (writer, { topics }) => topics.writeSplits(writer),
+    read: (reader, { topics }) => topics.readSplits(reader),
+  },
 ];
 
 /**

@@ -50,6 +50,7 @@ import {
   createTopic,
   deleteTopic,
   growTopic,
+  splitTopic,
   type TopicHost,
   type TopicsOutcome,
 } from "./topic-commands.ts";
@@ -327,6 +328,8 @@ export class CatalogueState {
         return createPartitioned(this.#topicHost(command.clockUs), command);
       case "grow":
         return growTopic(this.#topicHost(command.clockUs), command);
+      case "split":
+        return splitTopic(this.#topicHost(command.clockUs), command);
       case "delete":
         return deleteTopic(this.#data.topics, command);
       case "target":

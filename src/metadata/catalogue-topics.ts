@@ -1,7 +1,7 @@
 import { type ByteReader, ByteWriter } from "../base/bytes.ts";
 import { type Codec, type Decoded, INTEGER, listOf, struct, TEXT } from "../base/codec.ts";
 import { assertShared, elementAt } from "../base/errors.ts";
-import { topicIdsOf } from "../base/generations.ts";
+import { type Generation, hasSplit, topicIdsOf } from "../base/generations.ts";
 import { parsePartitionName, partitionName, topicOfName } from "../base/partitions.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { isServerTopic } from "../base/topic-names.ts";
@@ -38,7 +38,9 @@ const GENERATIONS = listOf(
   }),
 );
 
-type StoredGenerations = Decoded<typeof GENERATIONS>;
+type StoredGenerations = readonly (Decoded<typeof GENERATIONS>[number] & Generation)[];
+
+const NAMES = listOf(TEXT);
 
 /** A topic with one partition, or one partition of a partitioned topic under a name such as `events~3`. */
 export type CatalogueEntry = Decoded<typeof ENTRY_FIELDS> & {
@@ -217,6 +219,26 @@ export class TopicTable {
   readGenerations(reader: ByteReader): void {
     for (let left = reader.varint(); left > 0; left -= 1)
       this.#generations.set(reader.text(), GENERATIONS.read(reader));
+  }
+
+  /** The names of the topics that have grown by splitting. */
+  splitTopics(): string[] {
+    return [...this.#generations].filter(([, all]) => hasSplit(all)).map(([topic]) => topic);
+  }
+
+  writeSplits(writer: ByteWriter): void {
+    NAMES.write(writer, this.splitTopics());
+  }
+
+  /** The generations must have been read. */
+  readSplits(reader: ByteReader): void {
+    for (const topic of NAMES.read(reader)) {
+      const generations = this.#generations.get(topic) ?? [];
+      this.#generations.set(
+        topic,
+        generations.map((one, at) => (at === 0 ? one : { ...one, isSplit: true })),
+      );
+    }
   }
 
   /** Reads `[count varint]` and the entries. Their generations must have been read. */

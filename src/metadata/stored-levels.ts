@@ -17,4 +17,5 @@ export const STORED_LEVELS = {
   externalAddress: 19,
   repeatedReplacement: 22,
   deleteAction: 26,
+  splits: 26,
 } as const;

@@ -1,8 +1,10 @@
 /* The commands of the catalogue that create, grow and delete topics. */
 
 import { type CommandFormats, INTEGER, listOf, type OfKind, struct, TEXT } from "../base/codec.ts";
-import { topicIdsOf } from "../base/generations.ts";
+import { elementAt } from "../base/errors.ts";
+import { type Generation, topicIdsOf } from "../base/generations.ts";
 import {
+  allPartitions,
   PARTITION_COUNT_MAX,
   parsePartitionName,
   partitionIdOf,
@@ -53,6 +55,11 @@ export const TOPIC_COMMANDS = {
       groups: FIRST_GROUPS,
       partitions: listOf(PLACES),
     }),
+  ],
+  /** Splits each partition, if the topic still has this ID. A child is placed as its parent is, and begins as a copy of it. */
+  split: [
+    28,
+    struct({ name: TEXT, topicId: INTEGER, topicCountMax: INTEGER, partitionCount: INTEGER }),
   ],
 } as const satisfies CommandFormats;
 
@@ -106,16 +113,48 @@ export function createPartitioned(
 }
 
 export function growTopic(host: TopicHost, command: CommandOf<"grow">): TopicsOutcome {
+  if (host.topics.partitioned(command.name)?.isByKey && hasId(host, command))
+    return refuse("FIELD_INVALID", { field: "partitions" });
+  return addGeneration(host, command);
+}
+
+export function splitTopic(host: TopicHost, command: CommandOf<"split">): TopicsOutcome {
+  const { name, partitionCount } = command;
+  const parents = host.topics.partitionsOf(name);
+  const [first] = parents;
+  // A replica that is leaving may be the only one that would have the children's records.
+  if (!first || !hasId(host, command) || parents.some(({ leaving }) => leaving.length > 0))
+    return refuse("PLACEMENT_STALE", { topic: name });
+  const isByClient = host.topics.partitioned(name)?.isByKey === false;
+  if (isByClient || partitionCount % parents.length !== 0 || partitionCount > PARTITION_COUNT_MAX)
+    return refuse("FIELD_INVALID", { field: "partitions" });
+  const partitions = allPartitions(partitionCount)
+    .slice(parents.length)
+    .map((child) => elementAt(parents, child % parents.length).replicas)
+    .map((replicas) => replicas.map(({ nodeId, role }) => ({ nodeId, role })));
+  const { replicationFactor } = first;
+  const settings = { ...first.settings, ...(replicationFactor > 0 && { replicationFactor }) };
+  return addGeneration(host, { ...command, settings, groups: [], partitions }, { isSplit: true });
+}
+
+function hasId({ topics }: TopicHost, { name, topicId }: { name: string; topicId: number }) {
+  return (topics.partitioned(name) ?? topics.get(name))?.id === topicId;
+}
+
+function addGeneration(
+  host: TopicHost,
+  command: Omit<CommandOf<"grow">, "kind">,
+  kind: Pick<Generation, "isSplit"> = {},
+): TopicsOutcome {
   const { topics } = host;
   const { name, topicId, groups, partitions } = command;
   const existing = topics.partitionsOf(name);
   const [first] = existing;
-  const topic = topics.partitioned(name);
-  if (first === undefined || (topic ?? first).id !== topicId)
+  if (first === undefined || !hasId(host, command))
     return refuse("PLACEMENT_STALE", { topic: name });
   if (isReserved(name) || name.includes("~")) return refuse("FIELD_INVALID", { field: "name" });
   const partitionCount = existing.length + partitions.length;
-  if (topic?.isByKey || partitions.length === 0 || partitionCount > PARTITION_COUNT_MAX)
+  if (partitions.length === 0 || partitionCount > PARTITION_COUNT_MAX)
     return refuse("FIELD_INVALID", { field: "partitions" });
   const refusal = refusalOfPlaces(host, command, partitions);
   if (refusal !== undefined) return refusal;
@@ -127,7 +166,8 @@ export function growTopic(host: TopicHost, command: CommandOf<"grow">): TopicsOu
     groups: [],
   };
   const given = host.giveIds(1 + partitionCount);
-  const added = { ...given, partitionCount, topicsBefore: host.topicsBefore(given.id), groups };
+  const topicsBefore = host.topicsBefore(given.id);
+  const added = { ...given, ...kind, partitionCount, topicsBefore, groups };
   const generations = [...(first.generations ?? [original]), added];
   for (const [partition, entry] of existing.entries()) {
     topics.delete(entry);

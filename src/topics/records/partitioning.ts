@@ -2,9 +2,13 @@
 
 import type { RecordSpans } from "../../base/bytes.ts";
 import { ProglogError, shortened } from "../../base/errors.ts";
-import type { Generations } from "../../base/generations.ts";
+import { type Generations, hasSplit } from "../../base/generations.ts";
 import { parsePartitionName, partitionName, partitionOfKey } from "../../base/partitions.ts";
-import { PARTITIONED_BY_CLIENT, type TopicSettings } from "../definitions/settings.ts";
+import {
+  PARTITIONED_BY_CLIENT,
+  PARTITIONED_BY_KEY,
+  type TopicSettings,
+} from "../definitions/settings.ts";
 import { findKey, type RecordKey } from "./key-hash.ts";
 
 /** A topic with several partitions. */
@@ -54,7 +58,7 @@ export function partitionOf({
     ...(present && {
       id: present.id,
       partitionCount: present.partitionCount,
-      isByKey: false,
+      isByKey: hasSplit(generations),
       generations,
     }),
   };
@@ -74,7 +78,8 @@ export function withLayout<Settings extends TopicSettings>(
   const partitions = generations?.at(-1)?.partitionCount;
   if (partitions === undefined) return settings;
   const origin = generations?.[0]?.partitionCount === 1 && { grownFromOne: "" };
-  return { ...settings, ...origin, partitions, partitioning: PARTITIONED_BY_CLIENT };
+  const partitioning = hasSplit(generations) ? PARTITIONED_BY_KEY : PARTITIONED_BY_CLIENT;
+  return { ...settings, ...origin, partitions, partitioning };
 }
 
 /** @throws PARTITION_REQUIRED if the topic had this ID before it grew, because the caller would miss partitions */

@@ -98,9 +98,14 @@ export function* storedIdsOf(records: RecordSpans): Generator<BatchAnnotations["
   }
 }
 
-/** The hash of the ID of the stored record in [start, end), if it has one. */
+/** The ID of the stored record in [start, end), if it has one. */
+export function idHeaderOf(bytes: Uint8Array, start?: number, end?: number) {
+  return headerOf(bytes, ID_HEADER_NAME, start, end);
+}
+
+/** The hash of that ID. */
 export function storedIdOf(bytes: Uint8Array, start?: number, end?: number) {
-  const id = headerOf(bytes, ID_HEADER_NAME, start, end);
+  const id = idHeaderOf(bytes, start, end);
   return id && hashOfId(bytes.subarray(start, end), id);
 }
 

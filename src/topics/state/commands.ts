@@ -269,6 +269,8 @@ const SINGLE_COMMANDS = {
   "remove-tombstones": [65, struct({ mark: INTEGER })],
   /** Says how far the leader has expired keys (`deadlines.ts`). */
   "walked-deadlines": [67, WALKED_DEADLINES],
+  /** Divides this partition, whose topic now has `count` of them (`split-commands.ts`). */
+  split: [72, struct({ partition: INTEGER, count: INTEGER })],
 } as const satisfies CommandFormats;
 
 type SingleCommand = OfKind<typeof SINGLE_COMMANDS>;

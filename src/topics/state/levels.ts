@@ -26,6 +26,7 @@ export function refusalOfCommand(
     return levelRefusal(hasLevel, LEVELS.endedIds, "end the record IDs of a deleted key");
   if (command.kind === "walked-deadlines" || (command.kind === "append" && command.hasTtl))
     return levelRefusal(hasLevel, LEVELS.keyExpiry, "give a key a time to live");
+  if (command.kind === "split") return levelRefusal(hasLevel, LEVELS.splits, "split a partition");
   if (command.kind === "cancel-delayed")
     return levelRefusal(hasLevel, LEVELS.hiddenJobs, "hide a canceled job from readers");
   if (command.kind === "note-deletion" || command.kind === "erase-trimmed")
@@ -97,6 +98,8 @@ export function needLevelOfState(hasLevel: HasLevel, archived: PartitionState): 
     needLevel(hasLevel, LEVELS.hiddenJobs, "restore a topic with these canceled jobs");
   if (hasExceptions(archived.keyErasure))
     needLevel(hasLevel, LEVELS.heldErasure, "restore a topic with a postponed or deferred erasure");
+  if (archived.lineage !== undefined)
+    needLevel(hasLevel, LEVELS.splits, "restore a topic whose partitions were split");
   if (archived.kept.isUsed)
     needLevel(hasLevel, LEVELS.keptLetters, "restore a topic that has kept dead letters");
   for (const { settings, state } of archived.groups.all()) {

@@ -41,6 +41,7 @@ import { KEY_ERASURE, type KeyErasure, NO_KEY_ERASURE } from "./erasure-point.ts
 import { isLeftoversUsed, LEFTOVERS, type Leftovers, NO_LEFTOVERS } from "./leftovers.ts";
 import { RECORD_SIZES, type RecordSizes } from "./record-sizes.ts";
 import { RESTORE_POINT, type RestorePoint } from "./restore-point.ts";
+import { LINEAGE, type Lineage } from "./splits.ts";
 import {
   NO_TOMBSTONE_REMOVAL,
   TOMBSTONE_REMOVAL,
@@ -141,6 +142,8 @@ interface SectionData {
   deadlines: Deadlines | undefined;
   /** Invariant: `removed.before <= erased.before <= keyErasure.endOffset`. */
   tombstoneRemoval: TombstoneRemoval;
+  /** Undefined unless the partition has been split, or has come from a split. */
+  lineage: Lineage | undefined;
 }
 
 /** The fields outside {@link SectionData} precede the sections in the encoding, and their list is final. */
@@ -188,6 +191,7 @@ export function newPartitionData(extent: PartitionExtent): PartitionData {
     leftovers: NO_LEFTOVERS,
     deadlines: undefined,
     tombstoneRemoval: NO_TOMBSTONE_REMOVAL,
+    lineage: undefined,
   };
 }
 
@@ -385,6 +389,11 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
   deadlines: {
     tag: 39,
     codec: DEADLINES,
+    isUsed: () => true,
+  },
+  lineage: {
+    tag: 41,
+    codec: LINEAGE,
     isUsed: () => true,
   },
   // A restore takes the runs from the records.

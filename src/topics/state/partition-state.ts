@@ -53,6 +53,8 @@ import {
 import type { RecordSizes } from "./record-sizes.ts";
 import { endRestore, restoreBlock, restoreStatePiece } from "./restore-commands.ts";
 import type { RestoredOutcome, RestorePoint } from "./restore-point.ts";
+import { childOf, type SplitOutcome, split } from "./split-commands.ts";
+import { type Lineage, splitOffsetOf } from "./splits.ts";
 import { type TombstoneRemoval, withErased, withRemoved } from "./tombstone-removal.ts";
 import { refusalOfIds, stageAnnotations } from "./transaction-effects.ts";
 import {
@@ -79,6 +81,7 @@ export type CommandOutcome =
   | TransactionOutcome
   | ScheduleOutcome
   | RestoredOutcome
+  | SplitOutcome
   | Refusal;
 
 /** If it is no duplicate, the command's records are written at `firstOffset`, except for `duplicates`. */
@@ -272,11 +275,11 @@ export class PartitionState {
     return this.#data.archived;
   }
 
-  /** Offsets below this one may lack a record, because it was compacted or erased, or the archive of a restore lacked it. */
+  /** Offsets below this one may lack a record, because it was compacted, erased or split off, or the archive of a restore lacked it. */
   get gapEnd(): number {
-    const { compaction, keyErasure, restore, transactions } = this.#data;
+    const { compaction, keyErasure, lineage, restore, transactions } = this.#data;
     const erasedEnd = Math.max(transactions.abortedErasedEnd, keyErasure.recordsEnd);
-    return Math.max(compaction.endOffset, restore?.gapEnd ?? 0, erasedEnd);
+    return Math.max(compaction.endOffset, restore?.gapEnd ?? 0, erasedEnd, splitOffsetOf(lineage));
   }
 
   /** A restore has written no record from this offset on. It is the end of the restore, or a later offset. */
@@ -317,6 +320,10 @@ export class PartitionState {
 
   get deadlines(): Deadlines | undefined {
     return this.#data.deadlines;
+  }
+
+  get lineage(): Lineage | undefined {
+    return this.#data.lineage;
   }
 
   get producerCount(): number {
@@ -565,6 +572,8 @@ export class PartitionState {
       case "remove-tombstones":
         data.tombstoneRemoval = withRemoved(data.tombstoneRemoval, command.mark);
         return { kind: "compacted" };
+      case "split":
+        return split(data, command, raftIndex);
       case "release":
         return this.#release(command);
       case "change-delayed":
@@ -976,6 +985,11 @@ export class PartitionState {
   /** Raises the first offset to `offset`, which is at most the next offset. */
   trimTo(offset: number): void {
     raiseStartOffset(this.#data, offset);
+  }
+
+  /** Turns a copy of a parent's state at its split into the first state of a child. */
+  becomeChild(partition: number): void {
+    this.#data = childOf(this.#data, partition);
   }
 
   /** Replaces this state with that of a leader's snapshot. `other` must not be used afterwards. */

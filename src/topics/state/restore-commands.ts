@@ -189,6 +189,7 @@ function merged(end: RestoreEnd): PartitionData {
       archived.nextOffset,
       nextOffset,
     ),
+    lineage: archived.lineage,
     kept: own.kept,
     leftovers: own.leftovers,
     // The archive may have tombstones that the original had removed, with the records that they erase.

@@ -77,6 +77,7 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
   "note-erased": { kind: "note-erased", before: 2, markedFrom: 1, postponed: [1] },
   "remove-tombstones": { kind: "remove-tombstones", mark: 2 },
   "walked-deadlines": { kind: "walked-deadlines", beforeUs: 3_000_000, endOffset: 2 },
+  split: { kind: "split", partition: 0, count: 2 },
   "reset-id-times": { kind: "reset-id-times" },
   group: {
     kind: "group",
@@ -262,6 +263,7 @@ const CATALOGUE_COMMAND: { readonly [K in CatalogueCommand["kind"]]: CatalogueCo
     groups: [{ name: "g", createTimeUs: 3, settings: {} }],
     partitions: [placesOf("n1")],
   },
+  split: { kind: "split", clockUs: 15, name: "a", topicId: 2, topicCountMax: 9, partitionCount: 2 },
   createPartitioned: {
     kind: "createPartitioned",
     clockUs: 14,

@@ -67,6 +67,7 @@ export class TopicTwin {
       case "erase-keys-except":
       case "settings-promising":
       case "end-promise":
+      case "split":
       case "walked-deadlines":
       case "note-deletion":
       case "erase-trimmed":

@@ -3019,6 +3019,7 @@ type ReceiveResponse struct {
 	Partition             *uint32                `protobuf:"varint,16,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	LostPartitions        []uint32               `protobuf:"varint,17,rep,packed,name=lost_partitions,json=lostPartitions,proto3" json:"lost_partitions,omitempty"`
 	CanceledPartitions    []uint32               `protobuf:"varint,18,rep,packed,name=canceled_partitions,json=canceledPartitions,proto3" json:"canceled_partitions,omitempty"`
+	Inherited             []*InheritedOffsets    `protobuf:"bytes,19,rep,name=inherited,proto3" json:"inherited,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -3179,6 +3180,73 @@ func (x *ReceiveResponse) GetCanceledPartitions() []uint32 {
 	return nil
 }
 
+func (x *ReceiveResponse) GetInherited() []*InheritedOffsets {
+	if x != nil {
+		return x.Inherited
+	}
+	return nil
+}
+
+type InheritedOffsets struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	EndOffset     uint64                 `protobuf:"varint,1,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	Partition     uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	OriginalName  string                 `protobuf:"bytes,3,opt,name=original_name,json=originalName,proto3" json:"original_name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InheritedOffsets) Reset() {
+	*x = InheritedOffsets{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InheritedOffsets) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InheritedOffsets) ProtoMessage() {}
+
+func (x *InheritedOffsets) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InheritedOffsets.ProtoReflect.Descriptor instead.
+func (*InheritedOffsets) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *InheritedOffsets) GetEndOffset() uint64 {
+	if x != nil {
+		return x.EndOffset
+	}
+	return 0
+}
+
+func (x *InheritedOffsets) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *InheritedOffsets) GetOriginalName() string {
+	if x != nil {
+		return x.OriginalName
+	}
+	return ""
+}
+
 type SettleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -3194,7 +3262,7 @@ type SettleRequest struct {
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[35]
+	mi := &file_proglog_go_group_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3206,7 +3274,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[35]
+	mi := &file_proglog_go_group_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3219,7 +3287,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{35}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SettleRequest) GetTopic() string {
@@ -3285,7 +3353,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[36]
+	mi := &file_proglog_go_group_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3297,7 +3365,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[36]
+	mi := &file_proglog_go_group_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3310,7 +3378,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{36}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SettleResponse) GetLeaseEndsAfter() *durationpb.Duration {
@@ -3370,7 +3438,7 @@ type FindReadyPartitionsRequest struct {
 
 func (x *FindReadyPartitionsRequest) Reset() {
 	*x = FindReadyPartitionsRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[37]
+	mi := &file_proglog_go_group_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3382,7 +3450,7 @@ func (x *FindReadyPartitionsRequest) String() string {
 func (*FindReadyPartitionsRequest) ProtoMessage() {}
 
 func (x *FindReadyPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[37]
+	mi := &file_proglog_go_group_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3395,7 +3463,7 @@ func (x *FindReadyPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindReadyPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*FindReadyPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{37}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *FindReadyPartitionsRequest) GetTopic() string {
@@ -3460,7 +3528,7 @@ type FindReadyPartitionsResponse struct {
 
 func (x *FindReadyPartitionsResponse) Reset() {
 	*x = FindReadyPartitionsResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[38]
+	mi := &file_proglog_go_group_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3472,7 +3540,7 @@ func (x *FindReadyPartitionsResponse) String() string {
 func (*FindReadyPartitionsResponse) ProtoMessage() {}
 
 func (x *FindReadyPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[38]
+	mi := &file_proglog_go_group_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3485,7 +3553,7 @@ func (x *FindReadyPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindReadyPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*FindReadyPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{38}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *FindReadyPartitionsResponse) GetReadyPartitions() []uint32 {
@@ -3535,7 +3603,7 @@ type UnavailablePartition struct {
 
 func (x *UnavailablePartition) Reset() {
 	*x = UnavailablePartition{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[39]
+	mi := &file_proglog_go_group_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3547,7 +3615,7 @@ func (x *UnavailablePartition) String() string {
 func (*UnavailablePartition) ProtoMessage() {}
 
 func (x *UnavailablePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[39]
+	mi := &file_proglog_go_group_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3560,7 +3628,7 @@ func (x *UnavailablePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnavailablePartition.ProtoReflect.Descriptor instead.
 func (*UnavailablePartition) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{39}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *UnavailablePartition) GetPartition() uint32 {
@@ -3612,7 +3680,7 @@ type MoveGroupRequest struct {
 
 func (x *MoveGroupRequest) Reset() {
 	*x = MoveGroupRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[40]
+	mi := &file_proglog_go_group_service_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3624,7 +3692,7 @@ func (x *MoveGroupRequest) String() string {
 func (*MoveGroupRequest) ProtoMessage() {}
 
 func (x *MoveGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[40]
+	mi := &file_proglog_go_group_service_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3637,7 +3705,7 @@ func (x *MoveGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveGroupRequest.ProtoReflect.Descriptor instead.
 func (*MoveGroupRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{40}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *MoveGroupRequest) GetTopic() string {
@@ -3751,7 +3819,7 @@ type MoveGroupResponse struct {
 
 func (x *MoveGroupResponse) Reset() {
 	*x = MoveGroupResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[41]
+	mi := &file_proglog_go_group_service_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3763,7 +3831,7 @@ func (x *MoveGroupResponse) String() string {
 func (*MoveGroupResponse) ProtoMessage() {}
 
 func (x *MoveGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[41]
+	mi := &file_proglog_go_group_service_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3776,7 +3844,7 @@ func (x *MoveGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveGroupResponse.ProtoReflect.Descriptor instead.
 func (*MoveGroupResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{41}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *MoveGroupResponse) GetOffset() uint64 {
@@ -3817,7 +3885,7 @@ type MovedPartition struct {
 
 func (x *MovedPartition) Reset() {
 	*x = MovedPartition{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[42]
+	mi := &file_proglog_go_group_service_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3829,7 +3897,7 @@ func (x *MovedPartition) String() string {
 func (*MovedPartition) ProtoMessage() {}
 
 func (x *MovedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[42]
+	mi := &file_proglog_go_group_service_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3842,7 +3910,7 @@ func (x *MovedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovedPartition.ProtoReflect.Descriptor instead.
 func (*MovedPartition) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{42}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *MovedPartition) GetPartition() uint32 {
@@ -3877,7 +3945,7 @@ type AsideRecord struct {
 
 func (x *AsideRecord) Reset() {
 	*x = AsideRecord{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[43]
+	mi := &file_proglog_go_group_service_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3889,7 +3957,7 @@ func (x *AsideRecord) String() string {
 func (*AsideRecord) ProtoMessage() {}
 
 func (x *AsideRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[43]
+	mi := &file_proglog_go_group_service_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3902,7 +3970,7 @@ func (x *AsideRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AsideRecord.ProtoReflect.Descriptor instead.
 func (*AsideRecord) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{43}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AsideRecord) GetOffset() uint64 {
@@ -3990,7 +4058,7 @@ type ListAsideRequest struct {
 
 func (x *ListAsideRequest) Reset() {
 	*x = ListAsideRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[44]
+	mi := &file_proglog_go_group_service_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4002,7 +4070,7 @@ func (x *ListAsideRequest) String() string {
 func (*ListAsideRequest) ProtoMessage() {}
 
 func (x *ListAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[44]
+	mi := &file_proglog_go_group_service_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4015,7 +4083,7 @@ func (x *ListAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAsideRequest.ProtoReflect.Descriptor instead.
 func (*ListAsideRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{44}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListAsideRequest) GetTopic() string {
@@ -4071,7 +4139,7 @@ type ListAsideResponse struct {
 
 func (x *ListAsideResponse) Reset() {
 	*x = ListAsideResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[45]
+	mi := &file_proglog_go_group_service_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4083,7 +4151,7 @@ func (x *ListAsideResponse) String() string {
 func (*ListAsideResponse) ProtoMessage() {}
 
 func (x *ListAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[45]
+	mi := &file_proglog_go_group_service_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4096,7 +4164,7 @@ func (x *ListAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAsideResponse.ProtoReflect.Descriptor instead.
 func (*ListAsideResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{45}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListAsideResponse) GetRecords() []*AsideRecord {
@@ -4126,7 +4194,7 @@ type RetryAsideRequest struct {
 
 func (x *RetryAsideRequest) Reset() {
 	*x = RetryAsideRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[46]
+	mi := &file_proglog_go_group_service_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4138,7 +4206,7 @@ func (x *RetryAsideRequest) String() string {
 func (*RetryAsideRequest) ProtoMessage() {}
 
 func (x *RetryAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[46]
+	mi := &file_proglog_go_group_service_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4151,7 +4219,7 @@ func (x *RetryAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryAsideRequest.ProtoReflect.Descriptor instead.
 func (*RetryAsideRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{46}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RetryAsideRequest) GetTopic() string {
@@ -4198,7 +4266,7 @@ type RetryAsideResponse struct {
 
 func (x *RetryAsideResponse) Reset() {
 	*x = RetryAsideResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[47]
+	mi := &file_proglog_go_group_service_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4210,7 +4278,7 @@ func (x *RetryAsideResponse) String() string {
 func (*RetryAsideResponse) ProtoMessage() {}
 
 func (x *RetryAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[47]
+	mi := &file_proglog_go_group_service_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4223,7 +4291,7 @@ func (x *RetryAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryAsideResponse.ProtoReflect.Descriptor instead.
 func (*RetryAsideResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{47}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RetryAsideResponse) GetCount() uint32 {
@@ -4246,7 +4314,7 @@ type SkipAsideRequest struct {
 
 func (x *SkipAsideRequest) Reset() {
 	*x = SkipAsideRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[48]
+	mi := &file_proglog_go_group_service_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4258,7 +4326,7 @@ func (x *SkipAsideRequest) String() string {
 func (*SkipAsideRequest) ProtoMessage() {}
 
 func (x *SkipAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[48]
+	mi := &file_proglog_go_group_service_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4271,7 +4339,7 @@ func (x *SkipAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkipAsideRequest.ProtoReflect.Descriptor instead.
 func (*SkipAsideRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{48}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SkipAsideRequest) GetTopic() string {
@@ -4318,7 +4386,7 @@ type SkipAsideResponse struct {
 
 func (x *SkipAsideResponse) Reset() {
 	*x = SkipAsideResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[49]
+	mi := &file_proglog_go_group_service_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4330,7 +4398,7 @@ func (x *SkipAsideResponse) String() string {
 func (*SkipAsideResponse) ProtoMessage() {}
 
 func (x *SkipAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[49]
+	mi := &file_proglog_go_group_service_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4343,7 +4411,7 @@ func (x *SkipAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkipAsideResponse.ProtoReflect.Descriptor instead.
 func (*SkipAsideResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{49}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SkipAsideResponse) GetCount() uint32 {
@@ -4366,7 +4434,7 @@ type ListRetryingRequest struct {
 
 func (x *ListRetryingRequest) Reset() {
 	*x = ListRetryingRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[50]
+	mi := &file_proglog_go_group_service_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4378,7 +4446,7 @@ func (x *ListRetryingRequest) String() string {
 func (*ListRetryingRequest) ProtoMessage() {}
 
 func (x *ListRetryingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[50]
+	mi := &file_proglog_go_group_service_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4391,7 +4459,7 @@ func (x *ListRetryingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRetryingRequest.ProtoReflect.Descriptor instead.
 func (*ListRetryingRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{50}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ListRetryingRequest) GetTopic() string {
@@ -4439,7 +4507,7 @@ type ListRetryingResponse struct {
 
 func (x *ListRetryingResponse) Reset() {
 	*x = ListRetryingResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[51]
+	mi := &file_proglog_go_group_service_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4451,7 +4519,7 @@ func (x *ListRetryingResponse) String() string {
 func (*ListRetryingResponse) ProtoMessage() {}
 
 func (x *ListRetryingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[51]
+	mi := &file_proglog_go_group_service_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4464,7 +4532,7 @@ func (x *ListRetryingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRetryingResponse.ProtoReflect.Descriptor instead.
 func (*ListRetryingResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{51}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ListRetryingResponse) GetRecords() []*AsideRecord {
@@ -4494,7 +4562,7 @@ type DelayedRecord struct {
 
 func (x *DelayedRecord) Reset() {
 	*x = DelayedRecord{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[52]
+	mi := &file_proglog_go_group_service_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4506,7 +4574,7 @@ func (x *DelayedRecord) String() string {
 func (*DelayedRecord) ProtoMessage() {}
 
 func (x *DelayedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[52]
+	mi := &file_proglog_go_group_service_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4519,7 +4587,7 @@ func (x *DelayedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelayedRecord.ProtoReflect.Descriptor instead.
 func (*DelayedRecord) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{52}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *DelayedRecord) GetOffset() uint64 {
@@ -4574,7 +4642,7 @@ type Schedule struct {
 
 func (x *Schedule) Reset() {
 	*x = Schedule{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[53]
+	mi := &file_proglog_go_group_service_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4586,7 +4654,7 @@ func (x *Schedule) String() string {
 func (*Schedule) ProtoMessage() {}
 
 func (x *Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[53]
+	mi := &file_proglog_go_group_service_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4599,7 +4667,7 @@ func (x *Schedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Schedule.ProtoReflect.Descriptor instead.
 func (*Schedule) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{53}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Schedule) GetName() string {
@@ -4676,7 +4744,7 @@ type ListSchedulesRequest struct {
 
 func (x *ListSchedulesRequest) Reset() {
 	*x = ListSchedulesRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[54]
+	mi := &file_proglog_go_group_service_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4688,7 +4756,7 @@ func (x *ListSchedulesRequest) String() string {
 func (*ListSchedulesRequest) ProtoMessage() {}
 
 func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[54]
+	mi := &file_proglog_go_group_service_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4701,7 +4769,7 @@ func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulesRequest.ProtoReflect.Descriptor instead.
 func (*ListSchedulesRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{54}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListSchedulesRequest) GetTopic() string {
@@ -4735,7 +4803,7 @@ type ListSchedulesResponse struct {
 
 func (x *ListSchedulesResponse) Reset() {
 	*x = ListSchedulesResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[55]
+	mi := &file_proglog_go_group_service_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4747,7 +4815,7 @@ func (x *ListSchedulesResponse) String() string {
 func (*ListSchedulesResponse) ProtoMessage() {}
 
 func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[55]
+	mi := &file_proglog_go_group_service_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4760,7 +4828,7 @@ func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulesResponse.ProtoReflect.Descriptor instead.
 func (*ListSchedulesResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{55}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ListSchedulesResponse) GetSchedules() []*Schedule {
@@ -4792,7 +4860,7 @@ type RegisterScheduleRequest struct {
 
 func (x *RegisterScheduleRequest) Reset() {
 	*x = RegisterScheduleRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[56]
+	mi := &file_proglog_go_group_service_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4804,7 +4872,7 @@ func (x *RegisterScheduleRequest) String() string {
 func (*RegisterScheduleRequest) ProtoMessage() {}
 
 func (x *RegisterScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[56]
+	mi := &file_proglog_go_group_service_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4817,7 +4885,7 @@ func (x *RegisterScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterScheduleRequest.ProtoReflect.Descriptor instead.
 func (*RegisterScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{56}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RegisterScheduleRequest) GetTopic() string {
@@ -4882,7 +4950,7 @@ type RegisterScheduleResponse struct {
 
 func (x *RegisterScheduleResponse) Reset() {
 	*x = RegisterScheduleResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[57]
+	mi := &file_proglog_go_group_service_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4894,7 +4962,7 @@ func (x *RegisterScheduleResponse) String() string {
 func (*RegisterScheduleResponse) ProtoMessage() {}
 
 func (x *RegisterScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[57]
+	mi := &file_proglog_go_group_service_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4907,7 +4975,7 @@ func (x *RegisterScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterScheduleResponse.ProtoReflect.Descriptor instead.
 func (*RegisterScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{57}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RegisterScheduleResponse) GetSchedule() *Schedule {
@@ -4955,7 +5023,7 @@ type DeleteScheduleRequest struct {
 
 func (x *DeleteScheduleRequest) Reset() {
 	*x = DeleteScheduleRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[58]
+	mi := &file_proglog_go_group_service_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4967,7 +5035,7 @@ func (x *DeleteScheduleRequest) String() string {
 func (*DeleteScheduleRequest) ProtoMessage() {}
 
 func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[58]
+	mi := &file_proglog_go_group_service_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4980,7 +5048,7 @@ func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteScheduleRequest.ProtoReflect.Descriptor instead.
 func (*DeleteScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{58}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *DeleteScheduleRequest) GetTopic() string {
@@ -5006,7 +5074,7 @@ type DeleteScheduleResponse struct {
 
 func (x *DeleteScheduleResponse) Reset() {
 	*x = DeleteScheduleResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[59]
+	mi := &file_proglog_go_group_service_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5018,7 +5086,7 @@ func (x *DeleteScheduleResponse) String() string {
 func (*DeleteScheduleResponse) ProtoMessage() {}
 
 func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[59]
+	mi := &file_proglog_go_group_service_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5031,7 +5099,7 @@ func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteScheduleResponse.ProtoReflect.Descriptor instead.
 func (*DeleteScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{59}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *DeleteScheduleResponse) GetDeleted() bool {
@@ -5053,7 +5121,7 @@ type ListDelayedRequest struct {
 
 func (x *ListDelayedRequest) Reset() {
 	*x = ListDelayedRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[60]
+	mi := &file_proglog_go_group_service_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5065,7 +5133,7 @@ func (x *ListDelayedRequest) String() string {
 func (*ListDelayedRequest) ProtoMessage() {}
 
 func (x *ListDelayedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[60]
+	mi := &file_proglog_go_group_service_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5078,7 +5146,7 @@ func (x *ListDelayedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDelayedRequest.ProtoReflect.Descriptor instead.
 func (*ListDelayedRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{60}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ListDelayedRequest) GetTopic() string {
@@ -5119,7 +5187,7 @@ type ListDelayedResponse struct {
 
 func (x *ListDelayedResponse) Reset() {
 	*x = ListDelayedResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[61]
+	mi := &file_proglog_go_group_service_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5131,7 +5199,7 @@ func (x *ListDelayedResponse) String() string {
 func (*ListDelayedResponse) ProtoMessage() {}
 
 func (x *ListDelayedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[61]
+	mi := &file_proglog_go_group_service_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5144,7 +5212,7 @@ func (x *ListDelayedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDelayedResponse.ProtoReflect.Descriptor instead.
 func (*ListDelayedResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{61}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ListDelayedResponse) GetRecords() []*DelayedRecord {
@@ -5172,7 +5240,7 @@ type CancelDelayedRequest struct {
 
 func (x *CancelDelayedRequest) Reset() {
 	*x = CancelDelayedRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[62]
+	mi := &file_proglog_go_group_service_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5184,7 +5252,7 @@ func (x *CancelDelayedRequest) String() string {
 func (*CancelDelayedRequest) ProtoMessage() {}
 
 func (x *CancelDelayedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[62]
+	mi := &file_proglog_go_group_service_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5197,7 +5265,7 @@ func (x *CancelDelayedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelDelayedRequest.ProtoReflect.Descriptor instead.
 func (*CancelDelayedRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{62}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *CancelDelayedRequest) GetTopic() string {
@@ -5230,7 +5298,7 @@ type CancelDelayedResponse struct {
 
 func (x *CancelDelayedResponse) Reset() {
 	*x = CancelDelayedResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[63]
+	mi := &file_proglog_go_group_service_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5242,7 +5310,7 @@ func (x *CancelDelayedResponse) String() string {
 func (*CancelDelayedResponse) ProtoMessage() {}
 
 func (x *CancelDelayedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[63]
+	mi := &file_proglog_go_group_service_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5255,7 +5323,7 @@ func (x *CancelDelayedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelDelayedResponse.ProtoReflect.Descriptor instead.
 func (*CancelDelayedResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{63}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *CancelDelayedResponse) GetCount() uint32 {
@@ -5292,7 +5360,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[64]
+	mi := &file_proglog_go_group_service_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5304,7 +5372,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[64]
+	mi := &file_proglog_go_group_service_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5317,7 +5385,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{64}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Job) GetOffset() uint64 {
@@ -5468,7 +5536,7 @@ type JobCounts struct {
 
 func (x *JobCounts) Reset() {
 	*x = JobCounts{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[65]
+	mi := &file_proglog_go_group_service_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5480,7 +5548,7 @@ func (x *JobCounts) String() string {
 func (*JobCounts) ProtoMessage() {}
 
 func (x *JobCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[65]
+	mi := &file_proglog_go_group_service_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5493,7 +5561,7 @@ func (x *JobCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobCounts.ProtoReflect.Descriptor instead.
 func (*JobCounts) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{65}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *JobCounts) GetRunning() uint64 {
@@ -5560,7 +5628,7 @@ type GetJobRequest struct {
 
 func (x *GetJobRequest) Reset() {
 	*x = GetJobRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[66]
+	mi := &file_proglog_go_group_service_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5572,7 +5640,7 @@ func (x *GetJobRequest) String() string {
 func (*GetJobRequest) ProtoMessage() {}
 
 func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[66]
+	mi := &file_proglog_go_group_service_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5585,7 +5653,7 @@ func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobRequest.ProtoReflect.Descriptor instead.
 func (*GetJobRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{66}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *GetJobRequest) GetTopic() string {
@@ -5646,7 +5714,7 @@ type GetJobResponse struct {
 
 func (x *GetJobResponse) Reset() {
 	*x = GetJobResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[67]
+	mi := &file_proglog_go_group_service_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5658,7 +5726,7 @@ func (x *GetJobResponse) String() string {
 func (*GetJobResponse) ProtoMessage() {}
 
 func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[67]
+	mi := &file_proglog_go_group_service_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5671,7 +5739,7 @@ func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobResponse.ProtoReflect.Descriptor instead.
 func (*GetJobResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{67}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *GetJobResponse) GetJob() *Job {
@@ -5696,7 +5764,7 @@ type CancelJobRequest struct {
 
 func (x *CancelJobRequest) Reset() {
 	*x = CancelJobRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[68]
+	mi := &file_proglog_go_group_service_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5708,7 +5776,7 @@ func (x *CancelJobRequest) String() string {
 func (*CancelJobRequest) ProtoMessage() {}
 
 func (x *CancelJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[68]
+	mi := &file_proglog_go_group_service_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5721,7 +5789,7 @@ func (x *CancelJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobRequest.ProtoReflect.Descriptor instead.
 func (*CancelJobRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{68}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *CancelJobRequest) GetTopic() string {
@@ -5782,7 +5850,7 @@ type CancelJobResponse struct {
 
 func (x *CancelJobResponse) Reset() {
 	*x = CancelJobResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[69]
+	mi := &file_proglog_go_group_service_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5794,7 +5862,7 @@ func (x *CancelJobResponse) String() string {
 func (*CancelJobResponse) ProtoMessage() {}
 
 func (x *CancelJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[69]
+	mi := &file_proglog_go_group_service_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5807,7 +5875,7 @@ func (x *CancelJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobResponse.ProtoReflect.Descriptor instead.
 func (*CancelJobResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{69}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *CancelJobResponse) GetJob() *Job {
@@ -5837,7 +5905,7 @@ type RescheduleJobRequest struct {
 
 func (x *RescheduleJobRequest) Reset() {
 	*x = RescheduleJobRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[70]
+	mi := &file_proglog_go_group_service_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5849,7 +5917,7 @@ func (x *RescheduleJobRequest) String() string {
 func (*RescheduleJobRequest) ProtoMessage() {}
 
 func (x *RescheduleJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[70]
+	mi := &file_proglog_go_group_service_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5862,7 +5930,7 @@ func (x *RescheduleJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleJobRequest.ProtoReflect.Descriptor instead.
 func (*RescheduleJobRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{70}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RescheduleJobRequest) GetTopic() string {
@@ -5964,7 +6032,7 @@ type RescheduleJobResponse struct {
 
 func (x *RescheduleJobResponse) Reset() {
 	*x = RescheduleJobResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[71]
+	mi := &file_proglog_go_group_service_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5976,7 +6044,7 @@ func (x *RescheduleJobResponse) String() string {
 func (*RescheduleJobResponse) ProtoMessage() {}
 
 func (x *RescheduleJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[71]
+	mi := &file_proglog_go_group_service_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5989,7 +6057,7 @@ func (x *RescheduleJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleJobResponse.ProtoReflect.Descriptor instead.
 func (*RescheduleJobResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{71}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RescheduleJobResponse) GetJob() *Job {
@@ -6012,7 +6080,7 @@ type ListQueuedRequest struct {
 
 func (x *ListQueuedRequest) Reset() {
 	*x = ListQueuedRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[72]
+	mi := &file_proglog_go_group_service_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6024,7 +6092,7 @@ func (x *ListQueuedRequest) String() string {
 func (*ListQueuedRequest) ProtoMessage() {}
 
 func (x *ListQueuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[72]
+	mi := &file_proglog_go_group_service_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6037,7 +6105,7 @@ func (x *ListQueuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuedRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuedRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{72}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ListQueuedRequest) GetTopic() string {
@@ -6085,7 +6153,7 @@ type ListQueuedResponse struct {
 
 func (x *ListQueuedResponse) Reset() {
 	*x = ListQueuedResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[73]
+	mi := &file_proglog_go_group_service_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6097,7 +6165,7 @@ func (x *ListQueuedResponse) String() string {
 func (*ListQueuedResponse) ProtoMessage() {}
 
 func (x *ListQueuedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[73]
+	mi := &file_proglog_go_group_service_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6110,7 +6178,7 @@ func (x *ListQueuedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuedResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuedResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{73}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ListQueuedResponse) GetRecords() []*Job {
@@ -6140,7 +6208,7 @@ type ListRunningRequest struct {
 
 func (x *ListRunningRequest) Reset() {
 	*x = ListRunningRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[74]
+	mi := &file_proglog_go_group_service_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6152,7 +6220,7 @@ func (x *ListRunningRequest) String() string {
 func (*ListRunningRequest) ProtoMessage() {}
 
 func (x *ListRunningRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[74]
+	mi := &file_proglog_go_group_service_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6165,7 +6233,7 @@ func (x *ListRunningRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunningRequest.ProtoReflect.Descriptor instead.
 func (*ListRunningRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{74}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ListRunningRequest) GetTopic() string {
@@ -6213,7 +6281,7 @@ type ListRunningResponse struct {
 
 func (x *ListRunningResponse) Reset() {
 	*x = ListRunningResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[75]
+	mi := &file_proglog_go_group_service_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6225,7 +6293,7 @@ func (x *ListRunningResponse) String() string {
 func (*ListRunningResponse) ProtoMessage() {}
 
 func (x *ListRunningResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[75]
+	mi := &file_proglog_go_group_service_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6238,7 +6306,7 @@ func (x *ListRunningResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunningResponse.ProtoReflect.Descriptor instead.
 func (*ListRunningResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{75}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ListRunningResponse) GetRecords() []*Job {
@@ -6268,7 +6336,7 @@ type ListBlockingRequest struct {
 
 func (x *ListBlockingRequest) Reset() {
 	*x = ListBlockingRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[76]
+	mi := &file_proglog_go_group_service_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6280,7 +6348,7 @@ func (x *ListBlockingRequest) String() string {
 func (*ListBlockingRequest) ProtoMessage() {}
 
 func (x *ListBlockingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[76]
+	mi := &file_proglog_go_group_service_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6293,7 +6361,7 @@ func (x *ListBlockingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBlockingRequest.ProtoReflect.Descriptor instead.
 func (*ListBlockingRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{76}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ListBlockingRequest) GetTopic() string {
@@ -6341,7 +6409,7 @@ type ListBlockingResponse struct {
 
 func (x *ListBlockingResponse) Reset() {
 	*x = ListBlockingResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[77]
+	mi := &file_proglog_go_group_service_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6353,7 +6421,7 @@ func (x *ListBlockingResponse) String() string {
 func (*ListBlockingResponse) ProtoMessage() {}
 
 func (x *ListBlockingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[77]
+	mi := &file_proglog_go_group_service_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6366,7 +6434,7 @@ func (x *ListBlockingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBlockingResponse.ProtoReflect.Descriptor instead.
 func (*ListBlockingResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{77}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ListBlockingResponse) GetRecords() []*Job {
@@ -6664,7 +6732,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\rone_partition\x18\x14 \x01(\bR\fonePartition\"^\n" +
 	"\x0eReceivedRecord\x122\n" +
 	"\x06record\x18\x01 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\x12\x18\n" +
-	"\aattempt\x18\x02 \x01(\rR\aattempt\"\xaf\x06\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\"\xeb\x06\n" +
 	"\x0fReceiveResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ReceivedRecordR\arecords\x12\x1f\n" +
 	"\vdelivery_id\x18\x02 \x01(\x04R\n" +
@@ -6687,9 +6755,15 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x10canceled_offsets\x18\x0f \x03(\x04R\x0fcanceledOffsets\x12!\n" +
 	"\tpartition\x18\x10 \x01(\rH\x00R\tpartition\x88\x01\x01\x12'\n" +
 	"\x0flost_partitions\x18\x11 \x03(\rR\x0elostPartitions\x12/\n" +
-	"\x13canceled_partitions\x18\x12 \x03(\rR\x12canceledPartitionsB\f\n" +
+	"\x13canceled_partitions\x18\x12 \x03(\rR\x12canceledPartitions\x12:\n" +
+	"\tinherited\x18\x13 \x03(\v2\x1c.proglog_go.InheritedOffsetsR\tinheritedB\f\n" +
 	"\n" +
-	"_partition\"\xe3\x01\n" +
+	"_partition\"t\n" +
+	"\x10InheritedOffsets\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x01 \x01(\x04R\tendOffset\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\x12#\n" +
+	"\roriginal_name\x18\x03 \x01(\tR\foriginalName\"\xe3\x01\n" +
 	"\rSettleRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x16\n" +
@@ -7067,7 +7141,7 @@ func file_proglog_go_group_service_proto_rawDescGZIP() []byte {
 }
 
 var file_proglog_go_group_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_proglog_go_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
+var file_proglog_go_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
 var file_proglog_go_group_service_proto_goTypes = []any{
 	(GroupOrder)(0),                     // 0: proglog_go.GroupOrder
 	(Outcome)(0),                        // 1: proglog_go.Outcome
@@ -7109,57 +7183,58 @@ var file_proglog_go_group_service_proto_goTypes = []any{
 	(*ReceiveRequest)(nil),              // 37: proglog_go.ReceiveRequest
 	(*ReceivedRecord)(nil),              // 38: proglog_go.ReceivedRecord
 	(*ReceiveResponse)(nil),             // 39: proglog_go.ReceiveResponse
-	(*SettleRequest)(nil),               // 40: proglog_go.SettleRequest
-	(*SettleResponse)(nil),              // 41: proglog_go.SettleResponse
-	(*FindReadyPartitionsRequest)(nil),  // 42: proglog_go.FindReadyPartitionsRequest
-	(*FindReadyPartitionsResponse)(nil), // 43: proglog_go.FindReadyPartitionsResponse
-	(*UnavailablePartition)(nil),        // 44: proglog_go.UnavailablePartition
-	(*MoveGroupRequest)(nil),            // 45: proglog_go.MoveGroupRequest
-	(*MoveGroupResponse)(nil),           // 46: proglog_go.MoveGroupResponse
-	(*MovedPartition)(nil),              // 47: proglog_go.MovedPartition
-	(*AsideRecord)(nil),                 // 48: proglog_go.AsideRecord
-	(*ListAsideRequest)(nil),            // 49: proglog_go.ListAsideRequest
-	(*ListAsideResponse)(nil),           // 50: proglog_go.ListAsideResponse
-	(*RetryAsideRequest)(nil),           // 51: proglog_go.RetryAsideRequest
-	(*RetryAsideResponse)(nil),          // 52: proglog_go.RetryAsideResponse
-	(*SkipAsideRequest)(nil),            // 53: proglog_go.SkipAsideRequest
-	(*SkipAsideResponse)(nil),           // 54: proglog_go.SkipAsideResponse
-	(*ListRetryingRequest)(nil),         // 55: proglog_go.ListRetryingRequest
-	(*ListRetryingResponse)(nil),        // 56: proglog_go.ListRetryingResponse
-	(*DelayedRecord)(nil),               // 57: proglog_go.DelayedRecord
-	(*Schedule)(nil),                    // 58: proglog_go.Schedule
-	(*ListSchedulesRequest)(nil),        // 59: proglog_go.ListSchedulesRequest
-	(*ListSchedulesResponse)(nil),       // 60: proglog_go.ListSchedulesResponse
-	(*RegisterScheduleRequest)(nil),     // 61: proglog_go.RegisterScheduleRequest
-	(*RegisterScheduleResponse)(nil),    // 62: proglog_go.RegisterScheduleResponse
-	(*DeleteScheduleRequest)(nil),       // 63: proglog_go.DeleteScheduleRequest
-	(*DeleteScheduleResponse)(nil),      // 64: proglog_go.DeleteScheduleResponse
-	(*ListDelayedRequest)(nil),          // 65: proglog_go.ListDelayedRequest
-	(*ListDelayedResponse)(nil),         // 66: proglog_go.ListDelayedResponse
-	(*CancelDelayedRequest)(nil),        // 67: proglog_go.CancelDelayedRequest
-	(*CancelDelayedResponse)(nil),       // 68: proglog_go.CancelDelayedResponse
-	(*Job)(nil),                         // 69: proglog_go.Job
-	(*JobCounts)(nil),                   // 70: proglog_go.JobCounts
-	(*GetJobRequest)(nil),               // 71: proglog_go.GetJobRequest
-	(*GetJobResponse)(nil),              // 72: proglog_go.GetJobResponse
-	(*CancelJobRequest)(nil),            // 73: proglog_go.CancelJobRequest
-	(*CancelJobResponse)(nil),           // 74: proglog_go.CancelJobResponse
-	(*RescheduleJobRequest)(nil),        // 75: proglog_go.RescheduleJobRequest
-	(*RescheduleJobResponse)(nil),       // 76: proglog_go.RescheduleJobResponse
-	(*ListQueuedRequest)(nil),           // 77: proglog_go.ListQueuedRequest
-	(*ListQueuedResponse)(nil),          // 78: proglog_go.ListQueuedResponse
-	(*ListRunningRequest)(nil),          // 79: proglog_go.ListRunningRequest
-	(*ListRunningResponse)(nil),         // 80: proglog_go.ListRunningResponse
-	(*ListBlockingRequest)(nil),         // 81: proglog_go.ListBlockingRequest
-	(*ListBlockingResponse)(nil),        // 82: proglog_go.ListBlockingResponse
-	(*timestamppb.Timestamp)(nil),       // 83: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 84: google.protobuf.Duration
-	(*fieldmaskpb.FieldMask)(nil),       // 85: google.protobuf.FieldMask
-	(*ConsumedRecord)(nil),              // 86: proglog_go.ConsumedRecord
-	(*LeaderHint)(nil),                  // 87: proglog_go.LeaderHint
+	(*InheritedOffsets)(nil),            // 40: proglog_go.InheritedOffsets
+	(*SettleRequest)(nil),               // 41: proglog_go.SettleRequest
+	(*SettleResponse)(nil),              // 42: proglog_go.SettleResponse
+	(*FindReadyPartitionsRequest)(nil),  // 43: proglog_go.FindReadyPartitionsRequest
+	(*FindReadyPartitionsResponse)(nil), // 44: proglog_go.FindReadyPartitionsResponse
+	(*UnavailablePartition)(nil),        // 45: proglog_go.UnavailablePartition
+	(*MoveGroupRequest)(nil),            // 46: proglog_go.MoveGroupRequest
+	(*MoveGroupResponse)(nil),           // 47: proglog_go.MoveGroupResponse
+	(*MovedPartition)(nil),              // 48: proglog_go.MovedPartition
+	(*AsideRecord)(nil),                 // 49: proglog_go.AsideRecord
+	(*ListAsideRequest)(nil),            // 50: proglog_go.ListAsideRequest
+	(*ListAsideResponse)(nil),           // 51: proglog_go.ListAsideResponse
+	(*RetryAsideRequest)(nil),           // 52: proglog_go.RetryAsideRequest
+	(*RetryAsideResponse)(nil),          // 53: proglog_go.RetryAsideResponse
+	(*SkipAsideRequest)(nil),            // 54: proglog_go.SkipAsideRequest
+	(*SkipAsideResponse)(nil),           // 55: proglog_go.SkipAsideResponse
+	(*ListRetryingRequest)(nil),         // 56: proglog_go.ListRetryingRequest
+	(*ListRetryingResponse)(nil),        // 57: proglog_go.ListRetryingResponse
+	(*DelayedRecord)(nil),               // 58: proglog_go.DelayedRecord
+	(*Schedule)(nil),                    // 59: proglog_go.Schedule
+	(*ListSchedulesRequest)(nil),        // 60: proglog_go.ListSchedulesRequest
+	(*ListSchedulesResponse)(nil),       // 61: proglog_go.ListSchedulesResponse
+	(*RegisterScheduleRequest)(nil),     // 62: proglog_go.RegisterScheduleRequest
+	(*RegisterScheduleResponse)(nil),    // 63: proglog_go.RegisterScheduleResponse
+	(*DeleteScheduleRequest)(nil),       // 64: proglog_go.DeleteScheduleRequest
+	(*DeleteScheduleResponse)(nil),      // 65: proglog_go.DeleteScheduleResponse
+	(*ListDelayedRequest)(nil),          // 66: proglog_go.ListDelayedRequest
+	(*ListDelayedResponse)(nil),         // 67: proglog_go.ListDelayedResponse
+	(*CancelDelayedRequest)(nil),        // 68: proglog_go.CancelDelayedRequest
+	(*CancelDelayedResponse)(nil),       // 69: proglog_go.CancelDelayedResponse
+	(*Job)(nil),                         // 70: proglog_go.Job
+	(*JobCounts)(nil),                   // 71: proglog_go.JobCounts
+	(*GetJobRequest)(nil),               // 72: proglog_go.GetJobRequest
+	(*GetJobResponse)(nil),              // 73: proglog_go.GetJobResponse
+	(*CancelJobRequest)(nil),            // 74: proglog_go.CancelJobRequest
+	(*CancelJobResponse)(nil),           // 75: proglog_go.CancelJobResponse
+	(*RescheduleJobRequest)(nil),        // 76: proglog_go.RescheduleJobRequest
+	(*RescheduleJobResponse)(nil),       // 77: proglog_go.RescheduleJobResponse
+	(*ListQueuedRequest)(nil),           // 78: proglog_go.ListQueuedRequest
+	(*ListQueuedResponse)(nil),          // 79: proglog_go.ListQueuedResponse
+	(*ListRunningRequest)(nil),          // 80: proglog_go.ListRunningRequest
+	(*ListRunningResponse)(nil),         // 81: proglog_go.ListRunningResponse
+	(*ListBlockingRequest)(nil),         // 82: proglog_go.ListBlockingRequest
+	(*ListBlockingResponse)(nil),        // 83: proglog_go.ListBlockingResponse
+	(*timestamppb.Timestamp)(nil),       // 84: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 85: google.protobuf.Duration
+	(*fieldmaskpb.FieldMask)(nil),       // 86: google.protobuf.FieldMask
+	(*ConsumedRecord)(nil),              // 87: proglog_go.ConsumedRecord
+	(*LeaderHint)(nil),                  // 88: proglog_go.LeaderHint
 }
 var file_proglog_go_group_service_proto_depIdxs = []int32{
-	83, // 0: proglog_go.Group.create_time:type_name -> google.protobuf.Timestamp
+	84, // 0: proglog_go.Group.create_time:type_name -> google.protobuf.Timestamp
 	8,  // 1: proglog_go.Group.settings:type_name -> proglog_go.GroupSettings
 	8,  // 2: proglog_go.Group.effective_settings:type_name -> proglog_go.GroupSettings
 	9,  // 3: proglog_go.Group.status:type_name -> proglog_go.GroupStatus
@@ -7167,19 +7242,19 @@ var file_proglog_go_group_service_proto_depIdxs = []int32{
 	6,  // 5: proglog_go.Group.activity:type_name -> proglog_go.GroupActivity
 	9,  // 6: proglog_go.GroupPartition.status:type_name -> proglog_go.GroupStatus
 	0,  // 7: proglog_go.GroupSettings.order:type_name -> proglog_go.GroupOrder
-	84, // 8: proglog_go.GroupSettings.lease:type_name -> google.protobuf.Duration
-	84, // 9: proglog_go.GroupSettings.retry_delay:type_name -> google.protobuf.Duration
-	84, // 10: proglog_go.GroupSettings.decode_grace:type_name -> google.protobuf.Duration
-	84, // 11: proglog_go.GroupSettings.dead_letter_hold:type_name -> google.protobuf.Duration
-	84, // 12: proglog_go.GroupSettings.rate_period:type_name -> google.protobuf.Duration
+	85, // 8: proglog_go.GroupSettings.lease:type_name -> google.protobuf.Duration
+	85, // 9: proglog_go.GroupSettings.retry_delay:type_name -> google.protobuf.Duration
+	85, // 10: proglog_go.GroupSettings.decode_grace:type_name -> google.protobuf.Duration
+	85, // 11: proglog_go.GroupSettings.dead_letter_hold:type_name -> google.protobuf.Duration
+	85, // 12: proglog_go.GroupSettings.rate_period:type_name -> google.protobuf.Duration
 	2,  // 13: proglog_go.GroupStatus.reached_limit:type_name -> proglog_go.ReachedLimit
-	70, // 14: proglog_go.GroupStatus.job_counts:type_name -> proglog_go.JobCounts
+	71, // 14: proglog_go.GroupStatus.job_counts:type_name -> proglog_go.JobCounts
 	8,  // 15: proglog_go.CreateGroupRequest.settings:type_name -> proglog_go.GroupSettings
 	5,  // 16: proglog_go.CreateGroupResponse.group:type_name -> proglog_go.Group
 	5,  // 17: proglog_go.GetGroupResponse.group:type_name -> proglog_go.Group
 	16, // 18: proglog_go.GetGroupResponse.members:type_name -> proglog_go.GroupMember
 	14, // 19: proglog_go.GetGroupResponse.lag_history:type_name -> proglog_go.LagHistory
-	84, // 20: proglog_go.LagHistory.interval:type_name -> google.protobuf.Duration
+	85, // 20: proglog_go.LagHistory.interval:type_name -> google.protobuf.Duration
 	15, // 21: proglog_go.LagHistory.samples:type_name -> proglog_go.LagSample
 	5,  // 22: proglog_go.ListGroupsResponse.groups:type_name -> proglog_go.Group
 	21, // 23: proglog_go.ListKafkaGroupsResponse.groups:type_name -> proglog_go.KafkaGroup
@@ -7189,106 +7264,107 @@ var file_proglog_go_group_service_proto_depIdxs = []int32{
 	14, // 27: proglog_go.GetKafkaGroupResponse.lag_history:type_name -> proglog_go.LagHistory
 	25, // 28: proglog_go.KafkaGroupPartition.status:type_name -> proglog_go.KafkaPartitionStatus
 	27, // 29: proglog_go.KafkaMembership.members:type_name -> proglog_go.KafkaMember
-	47, // 30: proglog_go.ResetKafkaOffsetsRequest.partitions:type_name -> proglog_go.MovedPartition
-	47, // 31: proglog_go.ResetKafkaOffsetsResponse.partitions:type_name -> proglog_go.MovedPartition
+	48, // 30: proglog_go.ResetKafkaOffsetsRequest.partitions:type_name -> proglog_go.MovedPartition
+	48, // 31: proglog_go.ResetKafkaOffsetsResponse.partitions:type_name -> proglog_go.MovedPartition
 	8,  // 32: proglog_go.UpdateGroupRequest.settings:type_name -> proglog_go.GroupSettings
-	85, // 33: proglog_go.UpdateGroupRequest.update_mask:type_name -> google.protobuf.FieldMask
+	86, // 33: proglog_go.UpdateGroupRequest.update_mask:type_name -> google.protobuf.FieldMask
 	5,  // 34: proglog_go.UpdateGroupResponse.group:type_name -> proglog_go.Group
 	1,  // 35: proglog_go.Settlement.outcome:type_name -> proglog_go.Outcome
-	84, // 36: proglog_go.Settlement.delay:type_name -> google.protobuf.Duration
+	85, // 36: proglog_go.Settlement.delay:type_name -> google.protobuf.Duration
 	36, // 37: proglog_go.ReceiveRequest.settlements:type_name -> proglog_go.Settlement
-	84, // 38: proglog_go.ReceiveRequest.wait:type_name -> google.protobuf.Duration
-	86, // 39: proglog_go.ReceivedRecord.record:type_name -> proglog_go.ConsumedRecord
+	85, // 38: proglog_go.ReceiveRequest.wait:type_name -> google.protobuf.Duration
+	87, // 39: proglog_go.ReceivedRecord.record:type_name -> proglog_go.ConsumedRecord
 	38, // 40: proglog_go.ReceiveResponse.records:type_name -> proglog_go.ReceivedRecord
-	84, // 41: proglog_go.ReceiveResponse.lease_ends_after:type_name -> google.protobuf.Duration
-	84, // 42: proglog_go.ReceiveResponse.renewed_lease_ends_after:type_name -> google.protobuf.Duration
-	84, // 43: proglog_go.ReceiveResponse.decode_grace:type_name -> google.protobuf.Duration
-	36, // 44: proglog_go.SettleRequest.settlements:type_name -> proglog_go.Settlement
-	84, // 45: proglog_go.SettleResponse.lease_ends_after:type_name -> google.protobuf.Duration
-	84, // 46: proglog_go.FindReadyPartitionsRequest.wait:type_name -> google.protobuf.Duration
-	44, // 47: proglog_go.FindReadyPartitionsResponse.unavailable_partitions:type_name -> proglog_go.UnavailablePartition
-	87, // 48: proglog_go.UnavailablePartition.leader:type_name -> proglog_go.LeaderHint
-	47, // 49: proglog_go.MoveGroupResponse.partitions:type_name -> proglog_go.MovedPartition
-	86, // 50: proglog_go.AsideRecord.record:type_name -> proglog_go.ConsumedRecord
-	48, // 51: proglog_go.ListAsideResponse.records:type_name -> proglog_go.AsideRecord
-	48, // 52: proglog_go.ListRetryingResponse.records:type_name -> proglog_go.AsideRecord
-	86, // 53: proglog_go.DelayedRecord.record:type_name -> proglog_go.ConsumedRecord
-	58, // 54: proglog_go.ListSchedulesResponse.schedules:type_name -> proglog_go.Schedule
-	58, // 55: proglog_go.RegisterScheduleResponse.schedule:type_name -> proglog_go.Schedule
-	57, // 56: proglog_go.ListDelayedResponse.records:type_name -> proglog_go.DelayedRecord
-	86, // 57: proglog_go.Job.record:type_name -> proglog_go.ConsumedRecord
-	3,  // 58: proglog_go.Job.state:type_name -> proglog_go.JobState
-	4,  // 59: proglog_go.Job.unknown_cause:type_name -> proglog_go.UnknownCause
-	3,  // 60: proglog_go.Job.blocking_state:type_name -> proglog_go.JobState
-	84, // 61: proglog_go.GetJobRequest.wait:type_name -> google.protobuf.Duration
-	69, // 62: proglog_go.GetJobResponse.job:type_name -> proglog_go.Job
-	69, // 63: proglog_go.CancelJobResponse.job:type_name -> proglog_go.Job
-	84, // 64: proglog_go.RescheduleJobRequest.delay:type_name -> google.protobuf.Duration
-	69, // 65: proglog_go.RescheduleJobResponse.job:type_name -> proglog_go.Job
-	69, // 66: proglog_go.ListQueuedResponse.records:type_name -> proglog_go.Job
-	69, // 67: proglog_go.ListRunningResponse.records:type_name -> proglog_go.Job
-	69, // 68: proglog_go.ListBlockingResponse.records:type_name -> proglog_go.Job
-	10, // 69: proglog_go.GroupService.CreateGroup:input_type -> proglog_go.CreateGroupRequest
-	12, // 70: proglog_go.GroupService.GetGroup:input_type -> proglog_go.GetGroupRequest
-	17, // 71: proglog_go.GroupService.ListGroups:input_type -> proglog_go.ListGroupsRequest
-	19, // 72: proglog_go.GroupService.ListKafkaGroups:input_type -> proglog_go.ListKafkaGroupsRequest
-	22, // 73: proglog_go.GroupService.GetKafkaGroup:input_type -> proglog_go.GetKafkaGroupRequest
-	28, // 74: proglog_go.GroupService.ResetKafkaOffsets:input_type -> proglog_go.ResetKafkaOffsetsRequest
-	30, // 75: proglog_go.GroupService.DeleteKafkaOffsets:input_type -> proglog_go.DeleteKafkaOffsetsRequest
-	32, // 76: proglog_go.GroupService.UpdateGroup:input_type -> proglog_go.UpdateGroupRequest
-	34, // 77: proglog_go.GroupService.DeleteGroup:input_type -> proglog_go.DeleteGroupRequest
-	37, // 78: proglog_go.GroupService.Receive:input_type -> proglog_go.ReceiveRequest
-	40, // 79: proglog_go.GroupService.Settle:input_type -> proglog_go.SettleRequest
-	42, // 80: proglog_go.GroupService.FindReadyPartitions:input_type -> proglog_go.FindReadyPartitionsRequest
-	45, // 81: proglog_go.GroupService.MoveGroup:input_type -> proglog_go.MoveGroupRequest
-	49, // 82: proglog_go.GroupService.ListAside:input_type -> proglog_go.ListAsideRequest
-	51, // 83: proglog_go.GroupService.RetryAside:input_type -> proglog_go.RetryAsideRequest
-	53, // 84: proglog_go.GroupService.SkipAside:input_type -> proglog_go.SkipAsideRequest
-	55, // 85: proglog_go.GroupService.ListRetrying:input_type -> proglog_go.ListRetryingRequest
-	59, // 86: proglog_go.GroupService.ListSchedules:input_type -> proglog_go.ListSchedulesRequest
-	61, // 87: proglog_go.GroupService.RegisterSchedule:input_type -> proglog_go.RegisterScheduleRequest
-	63, // 88: proglog_go.GroupService.DeleteSchedule:input_type -> proglog_go.DeleteScheduleRequest
-	65, // 89: proglog_go.GroupService.ListDelayed:input_type -> proglog_go.ListDelayedRequest
-	67, // 90: proglog_go.GroupService.CancelDelayed:input_type -> proglog_go.CancelDelayedRequest
-	71, // 91: proglog_go.GroupService.GetJob:input_type -> proglog_go.GetJobRequest
-	73, // 92: proglog_go.GroupService.CancelJob:input_type -> proglog_go.CancelJobRequest
-	75, // 93: proglog_go.GroupService.RescheduleJob:input_type -> proglog_go.RescheduleJobRequest
-	77, // 94: proglog_go.GroupService.ListQueued:input_type -> proglog_go.ListQueuedRequest
-	79, // 95: proglog_go.GroupService.ListRunning:input_type -> proglog_go.ListRunningRequest
-	81, // 96: proglog_go.GroupService.ListBlocking:input_type -> proglog_go.ListBlockingRequest
-	11, // 97: proglog_go.GroupService.CreateGroup:output_type -> proglog_go.CreateGroupResponse
-	13, // 98: proglog_go.GroupService.GetGroup:output_type -> proglog_go.GetGroupResponse
-	18, // 99: proglog_go.GroupService.ListGroups:output_type -> proglog_go.ListGroupsResponse
-	20, // 100: proglog_go.GroupService.ListKafkaGroups:output_type -> proglog_go.ListKafkaGroupsResponse
-	23, // 101: proglog_go.GroupService.GetKafkaGroup:output_type -> proglog_go.GetKafkaGroupResponse
-	29, // 102: proglog_go.GroupService.ResetKafkaOffsets:output_type -> proglog_go.ResetKafkaOffsetsResponse
-	31, // 103: proglog_go.GroupService.DeleteKafkaOffsets:output_type -> proglog_go.DeleteKafkaOffsetsResponse
-	33, // 104: proglog_go.GroupService.UpdateGroup:output_type -> proglog_go.UpdateGroupResponse
-	35, // 105: proglog_go.GroupService.DeleteGroup:output_type -> proglog_go.DeleteGroupResponse
-	39, // 106: proglog_go.GroupService.Receive:output_type -> proglog_go.ReceiveResponse
-	41, // 107: proglog_go.GroupService.Settle:output_type -> proglog_go.SettleResponse
-	43, // 108: proglog_go.GroupService.FindReadyPartitions:output_type -> proglog_go.FindReadyPartitionsResponse
-	46, // 109: proglog_go.GroupService.MoveGroup:output_type -> proglog_go.MoveGroupResponse
-	50, // 110: proglog_go.GroupService.ListAside:output_type -> proglog_go.ListAsideResponse
-	52, // 111: proglog_go.GroupService.RetryAside:output_type -> proglog_go.RetryAsideResponse
-	54, // 112: proglog_go.GroupService.SkipAside:output_type -> proglog_go.SkipAsideResponse
-	56, // 113: proglog_go.GroupService.ListRetrying:output_type -> proglog_go.ListRetryingResponse
-	60, // 114: proglog_go.GroupService.ListSchedules:output_type -> proglog_go.ListSchedulesResponse
-	62, // 115: proglog_go.GroupService.RegisterSchedule:output_type -> proglog_go.RegisterScheduleResponse
-	64, // 116: proglog_go.GroupService.DeleteSchedule:output_type -> proglog_go.DeleteScheduleResponse
-	66, // 117: proglog_go.GroupService.ListDelayed:output_type -> proglog_go.ListDelayedResponse
-	68, // 118: proglog_go.GroupService.CancelDelayed:output_type -> proglog_go.CancelDelayedResponse
-	72, // 119: proglog_go.GroupService.GetJob:output_type -> proglog_go.GetJobResponse
-	74, // 120: proglog_go.GroupService.CancelJob:output_type -> proglog_go.CancelJobResponse
-	76, // 121: proglog_go.GroupService.RescheduleJob:output_type -> proglog_go.RescheduleJobResponse
-	78, // 122: proglog_go.GroupService.ListQueued:output_type -> proglog_go.ListQueuedResponse
-	80, // 123: proglog_go.GroupService.ListRunning:output_type -> proglog_go.ListRunningResponse
-	82, // 124: proglog_go.GroupService.ListBlocking:output_type -> proglog_go.ListBlockingResponse
-	97, // [97:125] is the sub-list for method output_type
-	69, // [69:97] is the sub-list for method input_type
-	69, // [69:69] is the sub-list for extension type_name
-	69, // [69:69] is the sub-list for extension extendee
-	0,  // [0:69] is the sub-list for field type_name
+	85, // 41: proglog_go.ReceiveResponse.lease_ends_after:type_name -> google.protobuf.Duration
+	85, // 42: proglog_go.ReceiveResponse.renewed_lease_ends_after:type_name -> google.protobuf.Duration
+	85, // 43: proglog_go.ReceiveResponse.decode_grace:type_name -> google.protobuf.Duration
+	40, // 44: proglog_go.ReceiveResponse.inherited:type_name -> proglog_go.InheritedOffsets
+	36, // 45: proglog_go.SettleRequest.settlements:type_name -> proglog_go.Settlement
+	85, // 46: proglog_go.SettleResponse.lease_ends_after:type_name -> google.protobuf.Duration
+	85, // 47: proglog_go.FindReadyPartitionsRequest.wait:type_name -> google.protobuf.Duration
+	45, // 48: proglog_go.FindReadyPartitionsResponse.unavailable_partitions:type_name -> proglog_go.UnavailablePartition
+	88, // 49: proglog_go.UnavailablePartition.leader:type_name -> proglog_go.LeaderHint
+	48, // 50: proglog_go.MoveGroupResponse.partitions:type_name -> proglog_go.MovedPartition
+	87, // 51: proglog_go.AsideRecord.record:type_name -> proglog_go.ConsumedRecord
+	49, // 52: proglog_go.ListAsideResponse.records:type_name -> proglog_go.AsideRecord
+	49, // 53: proglog_go.ListRetryingResponse.records:type_name -> proglog_go.AsideRecord
+	87, // 54: proglog_go.DelayedRecord.record:type_name -> proglog_go.ConsumedRecord
+	59, // 55: proglog_go.ListSchedulesResponse.schedules:type_name -> proglog_go.Schedule
+	59, // 56: proglog_go.RegisterScheduleResponse.schedule:type_name -> proglog_go.Schedule
+	58, // 57: proglog_go.ListDelayedResponse.records:type_name -> proglog_go.DelayedRecord
+	87, // 58: proglog_go.Job.record:type_name -> proglog_go.ConsumedRecord
+	3,  // 59: proglog_go.Job.state:type_name -> proglog_go.JobState
+	4,  // 60: proglog_go.Job.unknown_cause:type_name -> proglog_go.UnknownCause
+	3,  // 61: proglog_go.Job.blocking_state:type_name -> proglog_go.JobState
+	85, // 62: proglog_go.GetJobRequest.wait:type_name -> google.protobuf.Duration
+	70, // 63: proglog_go.GetJobResponse.job:type_name -> proglog_go.Job
+	70, // 64: proglog_go.CancelJobResponse.job:type_name -> proglog_go.Job
+	85, // 65: proglog_go.RescheduleJobRequest.delay:type_name -> google.protobuf.Duration
+	70, // 66: proglog_go.RescheduleJobResponse.job:type_name -> proglog_go.Job
+	70, // 67: proglog_go.ListQueuedResponse.records:type_name -> proglog_go.Job
+	70, // 68: proglog_go.ListRunningResponse.records:type_name -> proglog_go.Job
+	70, // 69: proglog_go.ListBlockingResponse.records:type_name -> proglog_go.Job
+	10, // 70: proglog_go.GroupService.CreateGroup:input_type -> proglog_go.CreateGroupRequest
+	12, // 71: proglog_go.GroupService.GetGroup:input_type -> proglog_go.GetGroupRequest
+	17, // 72: proglog_go.GroupService.ListGroups:input_type -> proglog_go.ListGroupsRequest
+	19, // 73: proglog_go.GroupService.ListKafkaGroups:input_type -> proglog_go.ListKafkaGroupsRequest
+	22, // 74: proglog_go.GroupService.GetKafkaGroup:input_type -> proglog_go.GetKafkaGroupRequest
+	28, // 75: proglog_go.GroupService.ResetKafkaOffsets:input_type -> proglog_go.ResetKafkaOffsetsRequest
+	30, // 76: proglog_go.GroupService.DeleteKafkaOffsets:input_type -> proglog_go.DeleteKafkaOffsetsRequest
+	32, // 77: proglog_go.GroupService.UpdateGroup:input_type -> proglog_go.UpdateGroupRequest
+	34, // 78: proglog_go.GroupService.DeleteGroup:input_type -> proglog_go.DeleteGroupRequest
+	37, // 79: proglog_go.GroupService.Receive:input_type -> proglog_go.ReceiveRequest
+	41, // 80: proglog_go.GroupService.Settle:input_type -> proglog_go.SettleRequest
+	43, // 81: proglog_go.GroupService.FindReadyPartitions:input_type -> proglog_go.FindReadyPartitionsRequest
+	46, // 82: proglog_go.GroupService.MoveGroup:input_type -> proglog_go.MoveGroupRequest
+	50, // 83: proglog_go.GroupService.ListAside:input_type -> proglog_go.ListAsideRequest
+	52, // 84: proglog_go.GroupService.RetryAside:input_type -> proglog_go.RetryAsideRequest
+	54, // 85: proglog_go.GroupService.SkipAside:input_type -> proglog_go.SkipAsideRequest
+	56, // 86: proglog_go.GroupService.ListRetrying:input_type -> proglog_go.ListRetryingRequest
+	60, // 87: proglog_go.GroupService.ListSchedules:input_type -> proglog_go.ListSchedulesRequest
+	62, // 88: proglog_go.GroupService.RegisterSchedule:input_type -> proglog_go.RegisterScheduleRequest
+	64, // 89: proglog_go.GroupService.DeleteSchedule:input_type -> proglog_go.DeleteScheduleRequest
+	66, // 90: proglog_go.GroupService.ListDelayed:input_type -> proglog_go.ListDelayedRequest
+	68, // 91: proglog_go.GroupService.CancelDelayed:input_type -> proglog_go.CancelDelayedRequest
+	72, // 92: proglog_go.GroupService.GetJob:input_type -> proglog_go.GetJobRequest
+	74, // 93: proglog_go.GroupService.CancelJob:input_type -> proglog_go.CancelJobRequest
+	76, // 94: proglog_go.GroupService.RescheduleJob:input_type -> proglog_go.RescheduleJobRequest
+	78, // 95: proglog_go.GroupService.ListQueued:input_type -> proglog_go.ListQueuedRequest
+	80, // 96: proglog_go.GroupService.ListRunning:input_type -> proglog_go.ListRunningRequest
+	82, // 97: proglog_go.GroupService.ListBlocking:input_type -> proglog_go.ListBlockingRequest
+	11, // 98: proglog_go.GroupService.CreateGroup:output_type -> proglog_go.CreateGroupResponse
+	13, // 99: proglog_go.GroupService.GetGroup:output_type -> proglog_go.GetGroupResponse
+	18, // 100: proglog_go.GroupService.ListGroups:output_type -> proglog_go.ListGroupsResponse
+	20, // 101: proglog_go.GroupService.ListKafkaGroups:output_type -> proglog_go.ListKafkaGroupsResponse
+	23, // 102: proglog_go.GroupService.GetKafkaGroup:output_type -> proglog_go.GetKafkaGroupResponse
+	29, // 103: proglog_go.GroupService.ResetKafkaOffsets:output_type -> proglog_go.ResetKafkaOffsetsResponse
+	31, // 104: proglog_go.GroupService.DeleteKafkaOffsets:output_type -> proglog_go.DeleteKafkaOffsetsResponse
+	33, // 105: proglog_go.GroupService.UpdateGroup:output_type -> proglog_go.UpdateGroupResponse
+	35, // 106: proglog_go.GroupService.DeleteGroup:output_type -> proglog_go.DeleteGroupResponse
+	39, // 107: proglog_go.GroupService.Receive:output_type -> proglog_go.ReceiveResponse
+	42, // 108: proglog_go.GroupService.Settle:output_type -> proglog_go.SettleResponse
+	44, // 109: proglog_go.GroupService.FindReadyPartitions:output_type -> proglog_go.FindReadyPartitionsResponse
+	47, // 110: proglog_go.GroupService.MoveGroup:output_type -> proglog_go.MoveGroupResponse
+	51, // 111: proglog_go.GroupService.ListAside:output_type -> proglog_go.ListAsideResponse
+	53, // 112: proglog_go.GroupService.RetryAside:output_type -> proglog_go.RetryAsideResponse
+	55, // 113: proglog_go.GroupService.SkipAside:output_type -> proglog_go.SkipAsideResponse
+	57, // 114: proglog_go.GroupService.ListRetrying:output_type -> proglog_go.ListRetryingResponse
+	61, // 115: proglog_go.GroupService.ListSchedules:output_type -> proglog_go.ListSchedulesResponse
+	63, // 116: proglog_go.GroupService.RegisterSchedule:output_type -> proglog_go.RegisterScheduleResponse
+	65, // 117: proglog_go.GroupService.DeleteSchedule:output_type -> proglog_go.DeleteScheduleResponse
+	67, // 118: proglog_go.GroupService.ListDelayed:output_type -> proglog_go.ListDelayedResponse
+	69, // 119: proglog_go.GroupService.CancelDelayed:output_type -> proglog_go.CancelDelayedResponse
+	73, // 120: proglog_go.GroupService.GetJob:output_type -> proglog_go.GetJobResponse
+	75, // 121: proglog_go.GroupService.CancelJob:output_type -> proglog_go.CancelJobResponse
+	77, // 122: proglog_go.GroupService.RescheduleJob:output_type -> proglog_go.RescheduleJobResponse
+	79, // 123: proglog_go.GroupService.ListQueued:output_type -> proglog_go.ListQueuedResponse
+	81, // 124: proglog_go.GroupService.ListRunning:output_type -> proglog_go.ListRunningResponse
+	83, // 125: proglog_go.GroupService.ListBlocking:output_type -> proglog_go.ListBlockingResponse
+	98, // [98:126] is the sub-list for method output_type
+	70, // [70:98] is the sub-list for method input_type
+	70, // [70:70] is the sub-list for extension type_name
+	70, // [70:70] is the sub-list for extension extendee
+	0,  // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_group_service_proto_init() }
@@ -7315,20 +7391,20 @@ func file_proglog_go_group_service_proto_init() {
 	}
 	file_proglog_go_group_service_proto_msgTypes[24].OneofWrappers = []any{}
 	file_proglog_go_group_service_proto_msgTypes[34].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[40].OneofWrappers = []any{
+	file_proglog_go_group_service_proto_msgTypes[41].OneofWrappers = []any{
 		(*MoveGroupRequest_Offset)(nil),
 		(*MoveGroupRequest_LastRecords)(nil),
 		(*MoveGroupRequest_AppendTimeUnixUs)(nil),
 	}
-	file_proglog_go_group_service_proto_msgTypes[41].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[43].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[52].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[42].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[44].OneofWrappers = []any{}
 	file_proglog_go_group_service_proto_msgTypes[53].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[57].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[64].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[66].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[68].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[70].OneofWrappers = []any{
+	file_proglog_go_group_service_proto_msgTypes[54].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[58].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[65].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[67].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[69].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[71].OneofWrappers = []any{
 		(*RescheduleJobRequest_Delay)(nil),
 		(*RescheduleJobRequest_NotBeforeUnixUs)(nil),
 	}
@@ -7338,7 +7414,7 @@ func file_proglog_go_group_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_group_service_proto_rawDesc), len(file_proglog_go_group_service_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   78,
+			NumMessages:   79,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -573,7 +573,7 @@ class ReceivedRecord(_message.Message):
     def __init__(self, record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., attempt: _Optional[int] = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
-    __slots__ = ("records", "delivery_id", "lease_ends_after", "fencing_token", "fencing_scope", "lost_offsets", "lost_count", "all_settled", "topic_id", "renewed_lease_ends_after", "max_attempts", "original_name", "decode_grace", "aside_blocks_key", "canceled_offsets", "partition", "lost_partitions", "canceled_partitions")
+    __slots__ = ("records", "delivery_id", "lease_ends_after", "fencing_token", "fencing_scope", "lost_offsets", "lost_count", "all_settled", "topic_id", "renewed_lease_ends_after", "max_attempts", "original_name", "decode_grace", "aside_blocks_key", "canceled_offsets", "partition", "lost_partitions", "canceled_partitions", "inherited")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     DELIVERY_ID_FIELD_NUMBER: _ClassVar[int]
     LEASE_ENDS_AFTER_FIELD_NUMBER: _ClassVar[int]
@@ -592,6 +592,7 @@ class ReceiveResponse(_message.Message):
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     LOST_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     CANCELED_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    INHERITED_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[ReceivedRecord]
     delivery_id: int
     lease_ends_after: _duration_pb2.Duration
@@ -610,7 +611,18 @@ class ReceiveResponse(_message.Message):
     partition: int
     lost_partitions: _containers.RepeatedScalarFieldContainer[int]
     canceled_partitions: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., delivery_id: _Optional[int] = ..., lease_ends_after: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., fencing_token: _Optional[int] = ..., fencing_scope: _Optional[str] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., all_settled: _Optional[bool] = ..., topic_id: _Optional[int] = ..., renewed_lease_ends_after: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., original_name: _Optional[str] = ..., decode_grace: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., aside_blocks_key: _Optional[bool] = ..., canceled_offsets: _Optional[_Iterable[int]] = ..., partition: _Optional[int] = ..., lost_partitions: _Optional[_Iterable[int]] = ..., canceled_partitions: _Optional[_Iterable[int]] = ...) -> None: ...
+    inherited: _containers.RepeatedCompositeFieldContainer[InheritedOffsets]
+    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., delivery_id: _Optional[int] = ..., lease_ends_after: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., fencing_token: _Optional[int] = ..., fencing_scope: _Optional[str] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., all_settled: _Optional[bool] = ..., topic_id: _Optional[int] = ..., renewed_lease_ends_after: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., original_name: _Optional[str] = ..., decode_grace: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., aside_blocks_key: _Optional[bool] = ..., canceled_offsets: _Optional[_Iterable[int]] = ..., partition: _Optional[int] = ..., lost_partitions: _Optional[_Iterable[int]] = ..., canceled_partitions: _Optional[_Iterable[int]] = ..., inherited: _Optional[_Iterable[_Union[InheritedOffsets, _Mapping]]] = ...) -> None: ...
+
+class InheritedOffsets(_message.Message):
+    __slots__ = ("end_offset", "partition", "original_name")
+    END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    ORIGINAL_NAME_FIELD_NUMBER: _ClassVar[int]
+    end_offset: int
+    partition: int
+    original_name: str
+    def __init__(self, end_offset: _Optional[int] = ..., partition: _Optional[int] = ..., original_name: _Optional[str] = ...) -> None: ...
 
 class SettleRequest(_message.Message):
     __slots__ = ("topic", "group", "member", "sequence", "settlements", "topic_id", "of_receive")

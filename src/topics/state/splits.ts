@@ -1,0 +1,80 @@
+/* The splits that a partition has come from, and which of its older records are still its own (ADR 109). */
+
+import { type Decoded, FLAG, INTEGER, listOf, struct } from "../../base/codec.ts";
+import { partitionOfId, partitionOfKey } from "../../base/partitions.ts";
+import { type FoundCopy, findAnyCopy } from "../delays/copies.ts";
+import { findKey, type RecordKey } from "../records/key-hash.ts";
+import { idHeaderOf } from "../records/server-headers.ts";
+
+const SPLIT = struct({
+  /** The parent's next offset at the split. The records below it were divided. */
+  offset: INTEGER,
+  /** The topic's number of partitions before and after. The latter is a multiple of the former. */
+  countBefore: INTEGER,
+  count: INTEGER,
+});
+
+export type Split = Decoded<typeof SPLIT>;
+
+export const LINEAGE = struct({
+  /** The number of this partition. */
+  partition: INTEGER,
+  /** Of this partition and its ancestors, oldest first. There is at least one. */
+  splits: listOf(SPLIT),
+  /** The entry of the last split. A child's log begins after it. */
+  raftIndex: INTEGER,
+  /** The consumer groups and the delayed records no longer list foreign records, except for those in flight. */
+  isPruned: FLAG,
+});
+
+export type Lineage = Decoded<typeof LINEAGE>;
+
+/** No record from this offset on is foreign. */
+export function splitOffsetOf(lineage: Lineage | undefined): number {
+  return lineage?.splits.at(-1)?.offset ?? 0;
+}
+
+/** The partition from which the last split has made this one. It is undefined if this one was the parent. */
+export function parentOf({ partition, splits }: Lineage): number | undefined {
+  const countBefore = splits.at(-1)?.countBefore ?? 1;
+  return partition < countBefore ? undefined : partition % countBefore;
+}
+
+/** The split after which the partition that had appended the record at `offset` was divided first, if there is one. */
+export function splitAfter({ splits }: Lineage, offset: number): Split | undefined {
+  return splits.find((split) => offset < split.offset);
+}
+
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
+
+/** Shared by all calls, which are synchronous. */
+const key: RecordKey = { start: 0, end: 0, isDeletion: false };
+const copy: FoundCopy = { originalOffset: 0, start: 0 };
+
+/**
+ * Whether a split has given the stored record in [start, end) to another partition. A record goes where an append would now
+ * send it, by its key or else by its ID. If that is no child of its partition, or it has neither, it stays in the parent. A copy
+ * goes with its original, and one without a record, such as a cancellation, stays in all.
+ */
+export function isForeign(
+  { partition, splits }: Lineage,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  offset: number,
+): boolean {
+  const from = findAnyCopy(bytes, start, end, copy) ? copy.start : start;
+  if (from === end && from !== start) return false;
+  const hasKey = findKey(bytes, from, end, key);
+  const id = hasKey ? undefined : idHeaderOf(bytes, from, end);
+  for (const { offset: splitOffset, countBefore, count } of splits) {
+    if (offset >= splitOffset) continue;
+    const hashed = hasKey
+      ? partitionOfKey(bytes, count, key.start, key.end)
+      : id && partitionOfId(decoder.decode(id), count);
+    const parent = partition % countBefore;
+    const heir = hashed !== undefined && hashed % countBefore === parent ? hashed : parent;
+    if (heir !== partition % count) return true;
+  }
+  return false;
+}
