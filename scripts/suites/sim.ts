@@ -16,7 +16,8 @@
  *   --release V   with --replicas, runs at the feature level of that release, and compares each entry with its state machine
  *   --product     runs the model of the whole product (test/system/sim/product/) instead of that of replication
  *   --kafka       runs only the part of that model that tests Kafka's clients, with more faults
- *   --growth      runs only the part of that model that adds partitions
+ *   --growth      runs only the part of that model that adds partitions to topics that are partitioned by client
+ *   --split       runs only the part of that model that splits partitions
  *   --keys        runs only the part of that model that tests prefixes, lists and erasure, with corrupt and new replicas
  *   --ttl         runs only the part of that model in which keys expire, with clocks that jump
  *   --queues      runs only the part of that model in which jobs fail, crash their workers or cannot be decoded
@@ -59,6 +60,7 @@ const { values: options } = parseArgs({
     ttl: { type: "boolean" },
     queues: { type: "boolean" },
     growth: { type: "boolean" },
+    split: { type: "boolean" },
     transactions: { type: "boolean" },
     kafka: { type: "boolean" },
     archive: { type: "boolean" },
@@ -112,6 +114,7 @@ const { runSeed } = await import("../../test/system/sim/sim.ts");
 
 const isKafkaOnly = options.kafka === true;
 const isGrowthOnly = options.growth === true;
+const isSplitOnly = options.split === true;
 const isKeysOnly = options.keys === true;
 const isTtlOnly = options.ttl === true;
 const isQueuesOnly = options.queues === true;
@@ -138,6 +141,7 @@ const isProduct =
   options.product === true ||
   isKafkaOnly ||
   isGrowthOnly ||
+  isSplitOnly ||
   isKeysOnly ||
   isTtlOnly ||
   isQueuesOnly ||
@@ -198,6 +202,7 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
     hasDrawnSizes: options.sizes === true,
     isKafkaOnly,
     isGrowthOnly,
+    isSplitOnly,
     isKeysOnly,
     isTtlOnly,
     isQueuesOnly,
@@ -218,7 +223,7 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
 
 if (isProduct && options.mutant !== undefined) {
   process.stderr.write(
-    "Cannot use --mutant with --product, --kafka, --growth, --keys, --ttl, --queues, --settings, --transactions, --minority, --overload or --archive: mutants belong to the model of replication\n",
+    "Cannot use --mutant with --product, --kafka, --growth, --split, --keys, --ttl, --queues, --settings, --transactions, --minority, --overload or --archive: mutants belong to the model of replication\n",
   );
   process.exit(2);
 }
