@@ -71,6 +71,48 @@ export function parseCursor(text: string): Cursor | undefined {
   return { topicId, positions, timeUs, ...(includesOpen && { includesOpen }) };
 }
 
+/** A topic after it has grown. If it is partitioned by key, it has grown by splitting. */
+export interface GrownLayout {
+  readonly topicId: number;
+  readonly partitionCount: number;
+  readonly isByKey: boolean;
+}
+
+/**
+ * Extends what a reader has for each partition of an earlier layout. After any number of splits, a partition continues as its
+ * ancestor would have (ADR 109). A partition that was added empty gets nothing.
+ */
+export function inherited<Value>(
+  values: readonly Value[],
+  { partitionCount, isByKey }: Omit<GrownLayout, "topicId">,
+): (Value | undefined)[] {
+  return Array.from(
+    { length: partitionCount },
+    (_, at) => values[isByKey ? at % values.length : at],
+  );
+}
+
+/** @param cursor has covered all partitions of the topic before it grew */
+export function extendCursor(cursor: Cursor, layout: GrownLayout): Cursor {
+  const { positions, timeUs } = cursor;
+  return {
+    ...cursor,
+    topicId: layout.topicId,
+    positions: inherited(positions, layout),
+    timeUs: positions.includes(undefined) ? timeUs : 0,
+  };
+}
+
+/**
+ * The ID that a server has refused because the topic has grown since; undefined for any other error. A read reports a split as
+ * `splitFrom`, because a reader that knows only `grownFrom` would repeat the records that the new partitions have inherited.
+ */
+export function earlierIdOf(
+  metadata: Readonly<Record<string, string>> | undefined,
+): string | undefined {
+  return metadata?.["grownFrom"] ?? metadata?.["splitFrom"];
+}
+
 function digits(value: number): string {
   return value.toString(RADIX);
 }

@@ -1,5 +1,6 @@
 /** Keeps the cursor of a reader current. */
-import { type Cursor, formatCursor } from "../base/cursor.ts";
+import { type Cursor, earlierIdOf, extendCursor, formatCursor } from "../base/cursor.ts";
+import { layoutOf } from "./partition-layout.ts";
 
 /**
  * Extends a cursor by the partitions that have been added to its topic (ADR 57).
@@ -7,16 +8,11 @@ import { type Cursor, formatCursor } from "../base/cursor.ts";
  * @returns undefined if that error has another cause
  */
 export function afterGrowth(
-  { topicId, positions, timeUs, includesOpen }: Cursor,
+  cursor: Cursor,
   metadata: Readonly<Record<string, string>> | undefined,
 ): Cursor | undefined {
-  if (metadata?.["grownFrom"] !== `${topicId}`) return undefined;
-  return {
-    topicId: Number(metadata["topicId"]),
-    positions: Array.from({ length: Number(metadata["partitionCount"]) }, (_, at) => positions[at]),
-    timeUs: positions.includes(undefined) ? timeUs : 0,
-    ...(includesOpen && { includesOpen }),
-  };
+  if (metadata === undefined || earlierIdOf(metadata) !== `${cursor.topicId}`) return undefined;
+  return extendCursor(cursor, layoutOf(metadata));
 }
 
 /** Changes after which the positions are copied, if the topic has fewer partitions than this. */

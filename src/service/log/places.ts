@@ -1,6 +1,7 @@
 /* Checks that a cursor belongs to a topic, and finds the places in its partitions that the cursor stands for (ADR 106). */
 import {
   type Cursor,
+  extendCursor,
   formatCursor,
   formatPosition,
   joinCursor,
@@ -115,18 +116,12 @@ function locate(topic: Partition, cursor: Cursor): [cursor: Cursor, index: numbe
   return [whole, partition.index];
 }
 
-/** Returns undefined unless the cursor has covered all partitions at some time. Those added since have not been read. */
+/** Returns undefined unless the cursor has covered all partitions at some time. */
 function ofWholeTopic(topic: PartitionedTopic, cursor: Cursor): Cursor | undefined {
   const { positions, topicId } = cursor;
   const generation = (topic.generations ?? [topic]).find(({ id }) => id === topicId);
   if (generation?.partitionCount !== positions.length) return undefined;
-  if (topicId === topic.id) return cursor;
-  return {
-    ...cursor,
-    topicId: topic.id,
-    positions: allPartitions(topic.partitionCount).map((at) => positions[at]),
-    timeUs: positions.includes(undefined) ? cursor.timeUs : 0,
-  };
+  return topicId === topic.id ? cursor : extendCursor(cursor, { ...topic, topicId: topic.id });
 }
 
 function foreignCursor(topic: string, topicId: number): ProglogError {
