@@ -19,10 +19,11 @@ export type Runtime = (typeof RUNTIMES)[number];
 /**
  * - `shared`: in one process with the other files of its suite.
  * - `own-process`: in a step of its own.
- * - `real-timers`: also after the busy steps have finished, because it depends on timeouts in real time.
+ * - `background`: also with the CPU time that the steps with real timers leave, because it only computes.
+ * - `real-timers`: in a step of its own, after the busy steps have finished, because it depends on timeouts in real time.
  * - `alone`: while no other step runs.
  */
-const SCHEDULES = ["shared", "own-process", "real-timers", "alone"] as const;
+const SCHEDULES = ["shared", "own-process", "background", "real-timers", "alone"] as const;
 export type Schedule = (typeof SCHEDULES)[number];
 
 export interface TestFile {

@@ -44,8 +44,8 @@ export async function runTier(run: TierRun): Promise<number> {
 
   const beganMs = performance.now();
   const byStep = new Map<Step, StepResult>();
-  await runInPhases(runnable, availableParallelism(), async (step) => {
-    const result = await runner.run(step);
+  await runInPhases(runnable, availableParallelism(), async (step, yields) => {
+    const result = await runner.run(step, yields);
     byStep.set(step, result);
     history.record(step.name, result.failed === 0);
     print(`${step.name}: ${describeCount(result)} (${describeTimes(result)})`);

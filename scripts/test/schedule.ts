@@ -7,26 +7,34 @@ const CONCURRENCY_MAX = 6;
 /**
  * Runs the builds, the busy steps, the steps with real timers, and the steps that run alone. Each of these phases begins
  * when the previous one has ended. Nothing runs after a failed build.
+ *
+ * Steps with real timers mostly wait, so the background steps run beside them at the lowest priority. Without such steps, they are
+ * busy steps like the others.
+ *
  * @param run resolves to whether the step has passed
  */
 export async function runInPhases(
   steps: readonly Step[],
   cores: number,
-  run: (step: Step) => Promise<boolean>,
+  run: (step: Step, yields: boolean) => Promise<boolean>,
 ): Promise<void> {
   let hasFailed = false;
+  const hasTimers = steps.some(({ schedule }) => schedule === "real-timers");
   const runPhase = async (concurrency: number, ...schedules: Step["schedule"][]) => {
     const queue = steps.filter(({ schedule }) => schedules.includes(schedule)).values();
     const work = async () => {
-      for (const step of queue) if (!(await run(step))) hasFailed = true;
+      for (const step of queue)
+        if (!(await run(step, hasTimers && step.schedule === "background"))) hasFailed = true;
     };
     await Promise.all(Array.from({ length: Math.min(concurrency, CONCURRENCY_MAX) }, work));
   };
   await runPhase(cores, "build");
   if (hasFailed) return;
   // These steps also wait for disks and child processes, so one for each core would leave cores idle.
-  await runPhase(cores + 2, "shared", "own-process");
-  await runPhase(cores, "real-timers");
+  if (hasTimers) {
+    await runPhase(cores + 2, "shared", "own-process");
+    await Promise.all([runPhase(cores, "real-timers"), runPhase(cores, "background")]);
+  } else await runPhase(cores + 2, "shared", "own-process", "background");
   await runPhase(1, "alone");
 }
 

@@ -1,6 +1,7 @@
 /** Runs steps as child processes, and judges each one by its exit code and its output. */
 import { spawn } from "node:child_process";
 import { appendFileSync, mkdirSync, writeFileSync } from "node:fs";
+import { constants, setPriority } from "node:os";
 import { join } from "node:path";
 import { stripVTControlCharacters } from "node:util";
 import type { Count } from "./counts.ts";
@@ -36,9 +37,10 @@ export class StepRunner {
     mkdirSync(options.outputDir, { recursive: true });
   }
 
-  async run(step: Step): Promise<StepResult> {
+  /** @param yields the step gets only the CPU time that others leave, and may therefore take twice as long */
+  async run(step: Step, yields = false): Promise<StepResult> {
     const beganMs = performance.now();
-    const { code, output, cpuSeconds } = await this.#execute(step);
+    const { code, output, cpuSeconds } = await this.#execute(step, yields);
     const count = judge(step, code, output);
     const failures = count.failed > 0 ? failuresOf(step.name, output) : [];
     const seconds = (performance.now() - beganMs) / 1000;
@@ -49,8 +51,9 @@ export class StepRunner {
     for (const group of this.#groups) killGroup(group);
   }
 
-  async #execute(step: Step) {
-    const { outputDir, minutesMax } = this.#options;
+  async #execute(step: Step, yields: boolean) {
+    const { outputDir } = this.#options;
+    const minutesMax = this.#options.minutesMax * (yields ? 2 : 1);
     const fileName = step.name.replaceAll(":", "-");
     const file = join(outputDir, `${fileName}.txt`);
     writeFileSync(file, "");
@@ -67,6 +70,7 @@ export class StepRunner {
       return { code: null, output: error.message, cpuSeconds: undefined };
     }
     this.#groups.add(pid);
+    if (yields) lowerPriority(pid);
     const meter = this.cpu.follow(step.name, pid);
     let output = "";
     let running = step.name;
@@ -105,6 +109,17 @@ function judge(step: Step, code: number | null, output: string): Count {
       ? { ...none, passed: code === 0 ? 1 : 0 }
       : (step.count(output) ?? none);
   return code === 0 && count.passed > 0 ? count : { ...count, failed: Math.max(1, count.failed) };
+}
+
+function lowerPriority(pid: number): void {
+  const { PRIORITY_LOW } = constants.priority;
+  try {
+    setPriority(pid, PRIORITY_LOW);
+    // Linux can divide the time between sessions first, and each step has its own.
+    writeFileSync(`/proc/${pid}/autogroup`, `${PRIORITY_LOW}`);
+  } catch {
+    // The process has exited, or the system has no such groups.
+  }
 }
 
 function killGroup(group: number): void {

@@ -96,6 +96,29 @@ test("a step counts as passed only at its revision, and only until it fails", as
   assert.equal(second.describe("good"), "failed at second, last passed at first");
 });
 
+test("background steps yield to steps with real timers, and are busy steps if there are none", async () => {
+  const seenIn = async (...schedules: Step["schedule"][]) => {
+    const steps = schedules.map((schedule) => step(schedule, "", { schedule }));
+    const running = new Set<Step>();
+    const seen: string[] = [];
+    await runInPhases(steps, 2, async (one, yields) => {
+      seen.push(
+        [...running.add(one)].map(({ name }) => name).join("+") + (yields ? " yields" : ""),
+      );
+      await Promise.resolve();
+      return running.delete(one);
+    });
+    return seen;
+  };
+  assert.deepEqual(await seenIn("background", "alone", "real-timers", "shared"), [
+    "shared",
+    "real-timers",
+    "real-timers+background yields",
+    "alone",
+  ]);
+  assert.deepEqual(await seenIn("background", "shared"), ["background", "background+shared"]);
+});
+
 test("steps with real timers never run beside busy ones, and a step that runs alone has no neighbour", async () => {
   const schedules = ["alone", "real-timers", "shared", "build"] as const;
   const steps = [...schedules, ...schedules].map((schedule) => step(schedule, "", { schedule }));

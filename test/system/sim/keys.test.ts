@@ -1,6 +1,6 @@
 // @tiers ci release
 // @runtimes node
-// @schedule own-process
+// @schedule background
 
 // Goal: prefixes and lists return exactly the right records, an erasure removes only the history of a deleted key, and
 // nothing brings that back. Method: see product/README.md.

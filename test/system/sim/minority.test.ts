@@ -1,6 +1,6 @@
 // @tiers ci release
 // @runtimes node
-// @schedule own-process
+// @schedule background
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,6 +1,6 @@
 // @tiers ci release
 // @runtimes node
-// @schedule own-process
+// @schedule background
 
 // Goal: a job that fails, crashes its worker or cannot be decoded delays only its own key, and healthy jobs finish without
 // an operator. No removal of records loses a job. Method: see product/README.md.

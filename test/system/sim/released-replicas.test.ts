@@ -1,7 +1,7 @@
 // @tiers ci release
 // @runtimes node
 // @needs git
-// @schedule own-process
+// @schedule background
 
 // Goal: no entry is applied differently than in the previous release. Method: the simulation of
 // replicas runs at that release's feature level, and the release's own state machine applies each entry too.

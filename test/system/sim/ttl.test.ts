@@ -1,6 +1,6 @@
 // @tiers ci release
 // @runtimes node
-// @schedule own-process
+// @schedule background
 
 // Goal: no key expires early or is seen after its deadline, and a lock never has two holders, while leaders change, servers
 // restart and clocks jump. Method: see product/README.md.
