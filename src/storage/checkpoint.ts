@@ -54,6 +54,8 @@ const COMPACTED: Codec<CompactedExtent> = struct({
   freedBytes: INTEGER,
 });
 
+const DIVIDED = struct({ partitionCount: INTEGER, endOffset: INTEGER });
+
 const BATCH_TOTALS = struct({ frames: INTEGER, decodedBytes: INTEGER, uncompressedBytes: INTEGER });
 
 /**
@@ -74,7 +76,7 @@ const VERSION_ERASED = 3;
 const VERSION_BATCHES = 4;
 /** Checkpoints with the progress of the erasure of deleted keys, which exist since feature level 24. */
 const VERSION_KEYS_ERASED = 5;
-/** Checkpoints of logs with overwritten frames, which exist since feature level 26. */
+/** Checkpoints of logs with overwritten frames or the progress of a split, which exist since feature level 26. */
 const VERSION_OVERWRITTEN = 6;
 const VERSION_LATEST = VERSION_OVERWRITTEN;
 const CRC_BYTES = 4;
@@ -315,6 +317,8 @@ function partsOf(checkpoint: Checkpoint): Uint8Array[] {
   if (version >= VERSION_OVERWRITTEN) FLAG.write(writer, keysErasedOffset !== undefined);
   if (keysErasedOffset !== undefined) writer.varint(keysErasedOffset);
   if (version >= VERSION_OVERWRITTEN) writer.varint(compacted?.tombstonesMark ?? 0);
+  if (version >= VERSION_OVERWRITTEN) FLAG.write(writer, compacted?.divided !== undefined);
+  if (compacted?.divided !== undefined) DIVIDED.write(writer, compacted.divided);
   const { state } = checkpoint;
   const head = writer.varint(state.length).bytes;
   // A checkpoint that is too large to be read must not replace the one before.
@@ -327,7 +331,8 @@ function partsOf(checkpoint: Checkpoint): Uint8Array[] {
 /** The oldest version that can describe the extent. */
 function versionOf({ compacted, segments }: LogExtent): number {
   if (segments.some(({ deadBytes }) => deadBytes)) return VERSION_OVERWRITTEN;
-  if (compacted?.tombstonesMark !== undefined) return VERSION_OVERWRITTEN;
+  if (compacted?.tombstonesMark !== undefined || compacted?.divided !== undefined)
+    return VERSION_OVERWRITTEN;
   if (compacted?.keysErasedOffset !== undefined) return VERSION_KEYS_ERASED;
   if (segments.some(({ batches }) => batches !== undefined)) return VERSION_BATCHES;
   if (compacted?.orphanErasureId !== undefined) return VERSION_ERASED;
@@ -379,8 +384,10 @@ function decodeFields(reader: ByteReader, version: number): Checkpoint {
     version >= VERSION_OVERWRITTEN ? FLAG.read(reader) : version >= VERSION_KEYS_ERASED;
   const keysErasedOffset = hasErasedKeys ? reader.varint() : undefined;
   const tombstonesMark = version >= VERSION_OVERWRITTEN ? reader.varint() : 0;
+  const divided = version >= VERSION_OVERWRITTEN && FLAG.read(reader) && DIVIDED.read(reader);
   const compacted = progress && {
     ...progress,
+    ...(divided && { divided }),
     ...(orphanErasureId !== NO_ERASURE && { orphanErasureId }),
     ...(keysErasedOffset !== undefined && { keysErasedOffset }),
     ...(tombstonesMark > 0 && { tombstonesMark }),

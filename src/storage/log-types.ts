@@ -109,6 +109,8 @@ export interface CompactedExtent {
   readonly keysErasedOffset?: number;
   /** The files lack the tombstones of the `RemovalStep` with this mark. It is absent before the first one, and after a repair. */
   readonly tombstonesMark?: number;
+  /** Below `endOffset`, the files lack the records that the split into so many partitions has made foreign. */
+  readonly divided?: { readonly partitionCount: number; readonly endOffset: number };
 }
 
 export const NOT_COMPACTED: CompactedExtent = {

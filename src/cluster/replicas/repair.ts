@@ -10,6 +10,7 @@ import { keysErasedIn } from "../../topics/erasure/sent-progress.ts";
 import { tombstonesIn } from "../../topics/erasure/tombstone-rule.ts";
 import type { RecordRepair } from "../../topics/reading/reader.ts";
 import { repeatedFrom } from "../../topics/state/erasure-point.ts";
+import { splitOffsetOf } from "../../topics/state/splits.ts";
 import type { NodeContext } from "../context.ts";
 import {
   notAvailable,
@@ -193,10 +194,12 @@ export class ReplicaRepair implements RecordRepair {
         wide.firstOffset === segment.firstOffset && wide.endOffset === segment.endOffset;
       const copied = await this.#copyAll(wide);
       // Frames below this offset may be shorter in one of the two replicas.
-      const { gapEnd, keyErasure, transactions } = this.#partitionOf().machine.state;
+      const { gapEnd, keyErasure, lineage, transactions } = this.#partitionOf().machine.state;
       // The peer's frames could also take the place of records that were overwritten here.
       const erasedEnd = Math.max(transactions.abortedErasedEnd, keyErasure.recordsEnd);
-      if (wide.firstOffset < erasedEnd) return await this.#rewrite(range.firstOffset);
+      // Other partitions may share the files from before a split.
+      if (wide.firstOffset < Math.max(erasedEnd, splitOffsetOf(lineage)))
+        return await this.#rewrite(range.firstOffset);
       const mayRewrite = gapEnd > 0 || !copied.frames.every(hasRecord);
       if (await isRepaired(this.#log.repair(copied), isAll && !mayRewrite)) return;
       if (mayRewrite) return await this.#rewrite(range.firstOffset);

@@ -9,6 +9,7 @@ import { hasReason } from "../../base/errors.ts";
 import { MIB, toOffset } from "../../base/units.ts";
 import { NOT_COMPACTED, type SegmentInfo } from "../../storage/log-types.ts";
 import type { EffectiveSettings } from "../definitions/settings.ts";
+import { ForeignFilter } from "../reading/foreign-filter.ts";
 import type { StoredPartition } from "../reading/reader.ts";
 import { ExactRanges, unionOf } from "../transactions/ranges.ts";
 import { type CleanerHost, isTrimmed, Pass, repairing } from "./pass.ts";
@@ -191,7 +192,10 @@ export class Cleaner {
       repairing(topic, () => topic.log.planRemoval(base, nextOffset, removal));
     const [only] = segments.length === 1 ? segments : [];
     let roomBytes = segments.reduce((sum, one) => sum + one.storeBytes + one.indexBytes, 0);
-    if (only !== undefined && !compacts && removed.rangeCount > 0 && this.#owner.mayOverwrite()) {
+    // Other partitions may share the files that still have foreign records.
+    const mayOverwrite = () =>
+      this.#owner.mayOverwrite() && !new ForeignFilter(topic.log, topic.state).covers(first);
+    if (only !== undefined && !compacts && removed.rangeCount > 0 && mayOverwrite()) {
       const plan = await planOf(only);
       roomBytes = plan.rewriteRoomBytes;
       const staysOpen = only.isOpen && only.storeBytes < CLOSED_BYTES_MIN;
@@ -199,7 +203,8 @@ export class Cleaner {
         // No old files remain, so a start must not apply entries again whose conditions need these records.
         pass.stateSaved ??= host.save();
         await pass.stateSaved;
-        if (await repairing(topic, () => topic.log.overwrite(first, end, removal))) return;
+        const inPlace = { ...removal, mayReplace: () => removal.mayReplace() && mayOverwrite() };
+        if (await repairing(topic, () => topic.log.overwrite(first, end, inPlace))) return;
       }
     } else if (await shortageOf(host, roomBytes)) {
       roomBytes = 0;

@@ -7,7 +7,7 @@ import type { Tombstones } from "../keys/tombstones.ts";
 import type { ErasedRecords } from "../reading/reader.ts";
 import type { RecordKey } from "../records/key-hash.ts";
 import type { ReadLimits, RecordRun } from "../records/reads.ts";
-import { emptyRun, HIDDEN, packed, select } from "../records/runs.ts";
+import { emptyRun, HIDDEN, without } from "../records/runs.ts";
 import {
   erasedRangeOf,
   findErasable,
@@ -143,11 +143,4 @@ export class ErasedFilter implements ErasedRecords {
       return isErased[at] === 1 ? HIDDEN : start;
     });
   }
-}
-
-/** Budgets count only the visible records, so the result is a copy that holds no others. */
-function without(run: RecordRun, startOf: Parameters<typeof select>[1]): RecordRun {
-  const copy = { ...packed(select(run, startOf)), isOwn: false, giveBack: undefined };
-  run.giveBack?.();
-  return copy;
 }

@@ -28,6 +28,7 @@ import { withoutStreamRecords } from "../records/stream-records.ts";
 import type { PartitionState } from "../state/partition-state.ts";
 import { AbortedFilter } from "../transactions/filter.ts";
 import { ExactRanges } from "../transactions/ranges.ts";
+import type { ForeignFilter } from "./foreign-filter.ts";
 import type { RecentRecords } from "./recent-records.ts";
 import { WaitingReaders } from "./waiting-readers.ts";
 
@@ -70,6 +71,12 @@ export interface ErasedRecords {
   ): Promise<RecordRun>;
 }
 
+/** A reader without one of these also returns the records that it would hide, while the files have them. */
+interface Filters {
+  readonly erased?: ErasedRecords;
+  readonly foreign?: ForeignFilter;
+}
+
 /** Which records of transactions a reader returns besides the committed ones: those of Kafka's open transactions, or all. */
 type Isolation = "with-kafka-open" | "uncommitted";
 
@@ -99,9 +106,10 @@ export class PartitionReader {
   readonly #isolation: Isolation | undefined;
   readonly #isFiltered: boolean;
   readonly #erased: ErasedRecords | undefined;
+  readonly #foreign: ForeignFilter | undefined;
 
-  /** @param erased without it, the reader also returns erased records while the files have them */
-  constructor(topic: StoredPartition, erased?: ErasedRecords, isolation?: Isolation) {
+  constructor(topic: StoredPartition, { erased, foreign }: Filters, isolation?: Isolation) {
+    this.#foreign = foreign;
     this.#topic = topic;
     this.#erased = erased;
     this.#state = topic.state;
@@ -250,7 +258,14 @@ export class PartitionReader {
     return this.#erased.read(offset, limits, (some) => this.#readStored(offset, some));
   }
 
-  async #readStored(offset: number, limits: ReadLimits): Promise<RecordRun> {
+  /** Memory has no foreign records, because a split drops it. */
+  #readStored(offset: number, limits: ReadLimits): Promise<RecordRun> {
+    const foreign = this.#foreign;
+    if (!foreign?.covers(offset)) return this.#readAny(offset, limits);
+    return this.#readAny(offset, limits).then((run) => foreign.apply(run));
+  }
+
+  async #readAny(offset: number, limits: ReadLimits): Promise<RecordRun> {
     this.#checkRange(offset);
     const inMemory = this.#topic.recent.read(offset, limits);
     if (inMemory !== undefined) return inMemory;
@@ -322,6 +337,8 @@ export class PartitionReader {
   ): Promise<ScatteredRecords> {
     const { log, name, recent } = this.#topic;
     const records = new RunBuilder(offsets.length, limits.bytesMax);
+    const lowest = Math.min(elementAt(offsets, 0), elementAt(offsets, offsets.length - 1));
+    const foreign = this.#foreign?.covers(lowest) ? this.#foreign : undefined;
     let doneCount = 0;
     while (doneCount < offsets.length && !(limits.endsAtBatch && records.decoded)) {
       // Aborted records are left out before the read begins: see `AbortedFilter`.
@@ -347,8 +364,10 @@ export class PartitionReader {
       doneCount = next;
       if (isStuck || records.isFull) break;
     }
-    if (doneCount > 0)
-      return { run: records.finish(elementAt(offsets, doneCount - 1) + 1), doneCount };
+    if (doneCount > 0) {
+      const run = records.finish(elementAt(offsets, doneCount - 1) + 1);
+      return { run: foreign?.apply(run) ?? run, doneCount };
+    }
     // An ordinary read takes what is large or not written yet, and repairs or reports damage.
     const [offset, { waiter }] = [elementAt(offsets, 0), limits];
     if (offset >= this.endOffset) return { run: emptyRun(offset + 1), doneCount: 1 };
@@ -361,7 +380,7 @@ export class PartitionReader {
   async readBatches(offset: number, limits: BatchReadLimits): Promise<BatchFrames> {
     const { log, recent } = this.#topic;
     if (offset < this.#state.startOffset || recent.has(offset)) return NO_BATCH_FRAMES;
-    if (this.#erased?.covers(offset)) return NO_BATCH_FRAMES;
+    if (this.#erased?.covers(offset) || this.#foreign?.covers(offset)) return NO_BATCH_FRAMES;
     const abortedOffset = this.#aborted.nextFrom(offset);
     if (abortedOffset === offset) return { frames: [], retryOffset: this.skipAborted(offset) };
     // Only consumer groups may see the copies of delayed records.

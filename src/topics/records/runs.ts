@@ -34,6 +34,13 @@ export function select(run: RecordRun, startOf: Select): RecordRun {
   return { ...run, count, starts, ends, offsets, appendTimesUs };
 }
 
+/** As {@link select}, but it gives `run` back. Budgets count only the visible records, so the result is a copy that holds no others. */
+export function without(run: RecordRun, startOf: Select): RecordRun {
+  const copy = { ...packed(select(run, startOf)), isOwn: false, giveBack: undefined };
+  run.giveBack?.();
+  return copy;
+}
+
 /** The record at index `at` as a run of its own, which shares the bytes. */
 export function singleRun(run: RecordRun, at: number): RecordRun {
   const offset = run.offsets[at]!;

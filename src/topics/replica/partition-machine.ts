@@ -54,6 +54,7 @@ import type { KeyFiles } from "../keys/key-files.ts";
 import { addRecord } from "../keys/key-format.ts";
 import { KeyIndex } from "../keys/key-index.ts";
 import { Tombstones } from "../keys/tombstones.ts";
+import { ForeignFilter } from "../reading/foreign-filter.ts";
 import { JobReader } from "../reading/job-reader.ts";
 import { PartitionReader, type StoredPartition } from "../reading/reader.ts";
 import type { RecentRecords } from "../reading/recent-records.ts";
@@ -166,6 +167,10 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   /** As {@link uncommitted} and {@link reader}, with the kept jobs below the first offset. */
   readonly jobReader: JobReader;
   readonly committedJobReader: JobReader;
+  /** As {@link uncommitted} and {@link jobReader}, with foreign records. The files have those until `Lineage.isPruned`. */
+  readonly withForeign: PartitionReader;
+  readonly foreignJobReader: JobReader;
+  readonly foreign: ForeignFilter;
   readonly changes = new PartitionChanges();
   readonly cutHooks = new CutHooks();
   readonly keys: KeyIndex;
@@ -210,10 +215,14 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.#recent = recent;
     this.#received = new ReceivedCopy(log, options.unfinishedCopy, options.onCutOff);
     this.erased = new ErasedFilter(log, state, this);
-    this.reader = new PartitionReader(options, this.erased);
-    this.withKafkaOpen = new PartitionReader(options, this.erased, "with-kafka-open");
-    this.uncommitted = new PartitionReader(options, this.erased, "uncommitted");
-    this.unfiltered = new PartitionReader(options, undefined, "uncommitted");
+    this.foreign = new ForeignFilter(log, state);
+    const { erased, foreign } = this;
+    this.reader = new PartitionReader(options, { erased, foreign });
+    this.withKafkaOpen = new PartitionReader(options, { erased, foreign }, "with-kafka-open");
+    this.uncommitted = new PartitionReader(options, { erased, foreign }, "uncommitted");
+    this.unfiltered = new PartitionReader(options, { foreign }, "uncommitted");
+    this.withForeign = new PartitionReader(options, { erased }, "uncommitted");
+    this.foreignJobReader = new JobReader(state, this.withForeign, this.withForeign);
     this.jobReader = new JobReader(state, this.uncommitted, this.uncommitted);
     this.committedJobReader = new JobReader(state, this.reader, this.uncommitted);
     this.keys = new KeyIndex({
@@ -375,7 +384,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     const accepted = new AcceptedRecords(records, this.#options.buffers);
     const conflicts = this.conflicts;
     const waitingCount = this.state.delays.waiting.count;
-    const { keyErasure, deadlines, deletionsEnd } = this.state;
+    const { keyErasure, deadlines, deletionsEnd, lineage } = this.state;
     const wasPlain = this.state.transactions.lastUseUs === 0;
     for (const command of commands) {
       if (command.kind === "append" && command.unchanged !== undefined)
@@ -399,6 +408,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       : undefined;
     if (accepted.parts.length > 0) this.#append(accepted.parts, index, held);
     accepted.release();
+    if (lineage?.raftIndex !== this.state.lineage?.raftIndex) this.#hideForeign(index);
     this.#followIds();
     if (keyErasure !== this.state.keyErasure) {
       this.keyEraser.followErasure(keyErasure);
@@ -412,6 +422,13 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     if (waitingCount < this.state.delays.waiting.count) this.onDelayed?.();
     if (wasPlain && this.state.transactions.lastUseUs > 0) this.#options.onCheckpointDue();
     return outcomes;
+  }
+
+  /** The entry at `index` has split the partition. Later conditions must not depend on what this replica had in memory. */
+  #hideForeign(index: number): void {
+    this.copies.removalPlanned(index);
+    this.cleaner.dropFromMemory(this.state.nextOffset);
+    this.conflicts.evict();
   }
 
   #removalPlanned({ kind }: PartitionCommand, index: number): void {
