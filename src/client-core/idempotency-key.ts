@@ -14,3 +14,15 @@ export function idempotencyKeyOf(
 ): string {
   return `${name}:${record.offset}:${record.appendTimeUs}`;
 }
+
+/** An item of `ReceiveResponse.inherited`. */
+export interface InheritedOffsets {
+  readonly endOffset: number | bigint;
+  readonly partition: number;
+  readonly originalName: string;
+}
+
+/** Where the record at an offset was appended. Undefined if that is the partition that has delivered it. */
+export function originOf(inherited: readonly InheritedOffsets[], offset: number) {
+  return inherited.find(({ endOffset }) => offset < endOffset);
+}

@@ -12,7 +12,7 @@
  */
 import { Backoff } from "../base/backoff.ts";
 import { ByteWriter, readVarint, type Varint } from "../base/bytes.ts";
-import type { Cursor } from "../base/cursor.ts";
+import { type Cursor, earlierIdOf } from "../base/cursor.ts";
 import { partitionName } from "../base/partitions.ts";
 import { pause } from "../base/pause.ts";
 import {
@@ -234,7 +234,7 @@ export class PartitionFeeds {
       } catch (thrown) {
         if (signal.aborted) return;
         const failure = calls.failureOf(thrown);
-        if (failure.metadata?.["grownFrom"] !== undefined) {
+        if (earlierIdOf(failure.metadata) !== undefined) {
           this.failed ??= { error: new TopicGrown(failure) };
           return this.#onChange();
         }

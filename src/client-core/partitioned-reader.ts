@@ -4,6 +4,7 @@
  */
 import { onAbort } from "../base/abortable.ts";
 import type { Cursor } from "../base/cursor.ts";
+import { partitionOfKey } from "../base/partitions.ts";
 import type { ConsumedRecord } from "./consumed-record.ts";
 import { afterGrowth, CursorTracker } from "./cursor.ts";
 import {
@@ -14,7 +15,7 @@ import {
   startAt,
   TopicGrown,
 } from "./partition-feeds.ts";
-import type { PartitionLayout } from "./partition-layout.ts";
+import { layoutOf, type PartitionLayout } from "./partition-layout.ts";
 import { EVERYTHING, type ReadStart } from "./reader.ts";
 
 export type { PartitionCalls } from "./partition-feeds.ts";
@@ -28,7 +29,7 @@ export interface PartitionedReadOptions
    * by append time.
    */
   readonly start: Omit<ReadStart, "offset"> | Cursor;
-  /** The partitions to read. Default: all. */
+  /** The partitions to read. Default: all, or that of the selected key, which a split can change. */
   readonly partitions?: readonly number[];
   /**
    * Adds a message with `isCaughtUp`, another one after the topic has grown, and one without
@@ -96,16 +97,12 @@ export class PartitionedReader {
         else if (this.#options.reportsProgress) yield CAUGHT_UP;
         return;
       } catch (thrown) {
-        const cursor =
-          thrown instanceof TopicGrown && afterGrowth(this.#tracker.cursor, thrown.metadata);
-        if (!cursor) throw thrown;
+        const metadata = thrown instanceof TopicGrown ? thrown.metadata : undefined;
+        // The cursor lies before the records that the feeds had buffered, so they are fetched again.
+        const cursor = afterGrowth(this.#tracker.cursor, metadata);
+        if (!cursor || !metadata) throw thrown;
         this.#tracker = new CursorTracker(cursor);
-        this.#options = {
-          ...this.#options,
-          topicId: cursor.topicId,
-          partitionCount: cursor.positions.length,
-          isByKey: false,
-        };
+        this.#options = { ...this.#options, ...layoutOf(metadata) };
       }
     }
   }
@@ -137,7 +134,7 @@ export class PartitionedReader {
 
   /** @param unread the start of partitions without a position. Default: the time of the cursor */
   #starts(unread: ReadStart | undefined): FeedStart[] {
-    const { topicId, partitions } = this.#options;
+    const { topicId, partitions = partitionsOfKey(this.#options) } = this.#options;
     const { cursor } = this.#tracker;
     const { positions } = cursor;
     return (partitions ?? [...positions.keys()]).map((partition) => {
@@ -151,6 +148,13 @@ export class PartitionedReader {
     const { topicId, partitionCount } = this.#options;
     return { topicId, timeUs, positions: Array.from({ length: partitionCount }, () => undefined) };
   }
+}
+
+/** Undefined unless the read selects one key, and only one partition can have it. */
+function partitionsOfKey({ isByKey, partitionCount, selection }: PartitionedReadOptions) {
+  if (!isByKey || !selection?.key.length || selection.isPrefix) return undefined;
+  const partition = partitionOfKey(selection.key, partitionCount);
+  return partition === undefined ? undefined : [partition];
 }
 
 /**

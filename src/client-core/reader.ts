@@ -189,9 +189,10 @@ export async function* read(options: ReadOptions): AsyncGenerator<ReadMessage> {
         // A stalled server accepts a read with an end again and again, but never completes it.
         if (!hasEnd || offset !== position.start.offset) tries = 0;
         position.start = { offset };
-        message.topicId = position.topicId ||= message.topicId;
+        // The read of a key continues in another partition after a split.
+        message.topicId = position.topicId = message.topicId || position.topicId;
         message.cleanOffset = position.cleanOffset = message.cleanOffset || position.cleanOffset;
-        message.partition = partition ??= message.partition;
+        message.partition = partition = message.partition ?? partition;
         if (position.end === "end") position.end = message.highWatermark;
         if (isLost) options.onResumed?.(offset);
         isLost = false;

@@ -153,7 +153,8 @@ export class BatchQueue<Batch extends { readonly bytes: Uint8Array }> {
    */
   giveUp(failure: AppendFailure): Record<"refused" | "unknown" | "missing", Batch[]> {
     const { producer } = this;
-    this.#markBehind(failure);
+    if (isNeverStored(failure)) producer.fence();
+    else this.#markBehind(failure);
     const sentCount = this.#sentCount;
     const batches = this.takeBack();
     const isUnknown = batches.map((_, index) => producer.mayBeAppended(index));
@@ -177,6 +178,14 @@ export class BatchQueue<Batch extends { readonly bytes: Uint8Array }> {
     this.#backoff.reset();
     this.#failingSinceMs = undefined;
   }
+}
+
+/**
+ * True if a topic that has grown has found that no attempt has appended the oldest batch. None can have appended a later batch
+ * either, whose sequence number is higher.
+ */
+export function isNeverStored({ metadata, mayBeDone }: AppendFailure): boolean {
+  return metadata["stored"] === "no" && !mayBeDone;
 }
 
 /** True when the server has refused one batch of a stream, and not only ended the stream at one. */

@@ -4,7 +4,11 @@ import { Semaphore } from "../../base/semaphore.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import { lengthOf, type SettleCall, type Settlement } from "../../client-core/group-member.ts";
 import type { PartitionedGroupCalls } from "../../client-core/group-scheduler.ts";
-import { idempotencyKeyOf } from "../../client-core/idempotency-key.ts";
+import {
+  type InheritedOffsets,
+  idempotencyKeyOf,
+  originOf,
+} from "../../client-core/idempotency-key.ts";
 import {
   contentsOf,
   encodeDuration,
@@ -12,6 +16,7 @@ import {
   FieldCursor,
   int64At,
   numberIn,
+  textIn,
 } from "../../client-core/wire.ts";
 import {
   DURATION_NANOS_TAG,
@@ -22,6 +27,9 @@ import {
   FIND_READY_PARTITIONS_REQUEST_WAIT_TAG,
   FIND_READY_PARTITIONS_RESPONSE_READY_PARTITIONS_TAG,
   FIND_READY_PARTITIONS_RESPONSE_UNAVAILABLE_PARTITIONS_TAG,
+  INHERITED_OFFSETS_END_OFFSET_TAG,
+  INHERITED_OFFSETS_ORIGINAL_NAME_TAG,
+  INHERITED_OFFSETS_PARTITION_TAG,
   RECEIVE_REQUEST_MAX_RECORDS_TAG,
   RECEIVE_REQUEST_ONE_PARTITION_NUMBER,
   RECEIVE_REQUEST_WAIT_TAG,
@@ -30,6 +38,7 @@ import {
   RECEIVE_RESPONSE_DECODE_GRACE_TAG,
   RECEIVE_RESPONSE_DELIVERY_ID_TAG,
   RECEIVE_RESPONSE_FENCING_SCOPE_TAG,
+  RECEIVE_RESPONSE_INHERITED_NUMBER,
   RECEIVE_RESPONSE_LEASE_ENDS_AFTER_TAG,
   RECEIVE_RESPONSE_LOST_COUNT_TAG,
   RECEIVE_RESPONSE_MAX_ATTEMPTS_TAG,
@@ -67,6 +76,7 @@ interface ResponseTags {
   readonly asideBlocksKey?: number;
   readonly fencingScope?: number;
   readonly originalName?: number;
+  readonly inherited?: number;
   readonly topicId?: number;
   readonly lease: number;
   readonly lostCount: number;
@@ -81,6 +91,7 @@ const RECEIVED: ResponseTags = {
   asideBlocksKey: RECEIVE_RESPONSE_ASIDE_BLOCKS_KEY_TAG,
   fencingScope: RECEIVE_RESPONSE_FENCING_SCOPE_TAG,
   originalName: RECEIVE_RESPONSE_ORIGINAL_NAME_TAG,
+  inherited: RECEIVE_RESPONSE_INHERITED_NUMBER * 8 + 2,
   topicId: RECEIVE_RESPONSE_TOPIC_ID_TAG,
   lease: RECEIVE_RESPONSE_LEASE_ENDS_AFTER_TAG,
   lostCount: RECEIVE_RESPONSE_LOST_COUNT_TAG,
@@ -185,8 +196,6 @@ function decodeReady(answer: Uint8Array) {
     answer,
     FIND_READY_PARTITIONS_RESPONSE_READY_PARTITIONS_TAG,
   ).flatMap(decodePacked);
-  const textIn = (message: Uint8Array, tag: number) =>
-    new TextDecoder().decode(contentsOf(message, tag)[0]);
   const unavailable = contentsOf(answer, FIND_READY_PARTITIONS_RESPONSE_UNAVAILABLE_PARTITIONS_TAG);
   const unavailablePartitions = unavailable.map((message) => ({
     partition: numberIn(message, UNAVAILABLE_PARTITION_PARTITION_TAG),
@@ -235,6 +244,7 @@ function decodeAnswer(answer: Uint8Array, tags: ResponseTags, topic: string) {
   const partition = parsePartitionName(topic)?.partition;
   const messages: Uint8Array[] = [];
   let name = topic;
+  const inherited: InheritedOffsets[] = [];
   let deliveryId = 0n;
   let leaseEndsAfter = decodeDuration(EMPTY_BYTES);
   let lostCount = 0;
@@ -263,9 +273,20 @@ function decodeAnswer(answer: Uint8Array, tags: ResponseTags, topic: string) {
       rules.decodeGraceMs = lengthOf(decodeDuration(content()));
     else if (field.tag === tags.asideBlocksKey) rules.asideBlocksKey = field.safeInteger() !== 0;
     else if (field.tag === tags.originalName) name = new TextDecoder().decode(content());
+    else if (field.tag === tags.inherited) inherited.push(decodeInherited(content()));
   }
-  const records = messages.map((message) => decodeRecord(message, name, partition, rules));
+  const records = messages.map((message) =>
+    decodeRecord(message, name, partition, rules, inherited),
+  );
   return { records, deliveryId, leaseEndsAfter, lostCount, canceledOffsets };
+}
+
+function decodeInherited(message: Uint8Array): InheritedOffsets {
+  return {
+    endOffset: numberIn(message, INHERITED_OFFSETS_END_OFFSET_TAG),
+    partition: numberIn(message, INHERITED_OFFSETS_PARTITION_TAG),
+    originalName: textIn(message, INHERITED_OFFSETS_ORIGINAL_NAME_TAG),
+  };
 }
 
 function decodeRecord(
@@ -273,6 +294,7 @@ function decodeRecord(
   topic: string,
   partition: number | undefined,
   rules: GroupRules,
+  inherited: readonly InheritedOffsets[],
 ): GroupRecord {
   const record = new ConsumedRecord();
   let attempt = 0;
@@ -282,13 +304,19 @@ function decodeRecord(
     if (field.tag === RECEIVED_RECORD_RECORD_TAG) record.decode(message, field.start, field.end);
     else if (field.tag === RECEIVED_RECORD_ATTEMPT_TAG) attempt = field.safeInteger();
   }
+  const received = new Received(record, partition);
+  const origin = originOf(inherited, received.originalOffset ?? record.offset);
+  if (origin) received.originalPartition = origin.partition;
   return {
     record: { offset: BigInt(record.offset) },
-    received: new Received(record, partition),
+    received,
     attempt,
     rules,
     lane: undefined,
-    idempotencyKey: idempotencyKeyOf(topic, record),
+    idempotencyKey: idempotencyKeyOf(
+      originOf(inherited, record.offset)?.originalName ?? topic,
+      record,
+    ),
   };
 }
 

@@ -10,6 +10,7 @@ export type JobRef =
       readonly offset: number | undefined;
       readonly partition?: number | undefined;
       readonly originalOffset?: number | undefined;
+      readonly originalPartition?: number | undefined;
       readonly record?: { readonly originalOffset?: number | undefined } | undefined;
       readonly time?: Date | undefined;
       readonly isDuplicate?: boolean | undefined;

@@ -111,6 +111,7 @@ async function decideAndAppend(
             encoded,
             isNamed,
           );
+    if (target === undefined) continue;
     try {
       const appended = await target.send(batch, { unchanged: { keys, since }, topicId });
       const result = withBatch(NOTHING_APPENDED, appended, encoded.length);
@@ -118,8 +119,20 @@ async function decideAndAppend(
       if (partition === undefined || count === 0) return result;
       return { ...result, partitions: [{ partition, count, firstOffset, lastOffset }] };
     } catch (thrown) {
-      if (!FAILED_CONDITIONS.includes((thrown as LogError).reason)) throw thrown;
-      timeout.note(thrown as LogError);
+      const error = thrown as LogError;
+      if (isOutdated(error, snapshot) && topicOfName(name) === name) {
+        const { router } = call.appender;
+        // The next layout shows whether the keys have moved, or the records belong elsewhere.
+        if (partition !== undefined && router.layout) router.retire(router.layout);
+      } else if (!FAILED_CONDITIONS.includes(error.reason)) throw thrown;
+      timeout.note(error);
     }
   }
+}
+
+/** True if nothing was appended because the topic has more partitions than the look-up or the cached layout has shown. */
+function isOutdated({ mayBeDone, reason }: LogError, { partition }: Snapshot): boolean {
+  return (
+    !mayBeDone && reason === (partition === undefined ? "PARTITION_REQUIRED" : "WRONG_PARTITION")
+  );
 }

@@ -1,6 +1,6 @@
 import { Backoff } from "../../base/backoff.ts";
 import { concat } from "../../base/bytes.ts";
-import { formatCursor } from "../../base/cursor.ts";
+import { extendCursor, formatCursor } from "../../base/cursor.ts";
 import { layoutOf, type PartitionLayout } from "../../client-core/partition-layout.ts";
 import { BatchSender } from "../append/batch-sender.ts";
 import { encodeOptions, optionFields, withTtl } from "../append/record-options.ts";
@@ -126,9 +126,10 @@ export function startSending(
     const unsure = await store.unsure();
     if (unsure !== undefined) {
       await sender.fence();
-      // If the topic has grown since, the records may be in any partition.
+      // If the topic has grown since, the records may be in several partitions.
+      const mayBeSpread = !isByKey || !numbers.includes(unsure);
       const isFound =
-        (await confirm(batch, unsure)) || (!isByKey && (await confirm(oldest, unsure)));
+        (await confirm(batch, unsure)) || (mayBeSpread && (await confirm(oldest, unsure)));
       if (!isFound) await store.setUnsure(page, undefined);
       backoff.reset();
       return 0;
@@ -265,14 +266,21 @@ export async function resumePoint(
     return (await mayContinueAt(topic, offset, timeMs, options)) ? offset : later;
   } catch (thrown) {
     if ((thrown as LogError)?.reason !== "PARTITION_REQUIRED") throw thrown;
-    const { topicId, partitionCount: length, isByKey } = layoutOf((thrown as LogError).metadata);
-    if (isByKey || !(await mayContinueAt(topic, offset, timeMs, { ...options, partition: 0 })))
-      return later;
-    const positions = Array.from({ length }, (_, at) =>
-      at === 0 ? { offset, cleanOffset: 0 } : undefined,
-    );
-    return formatCursor({ topicId, positions, timeUs: 0 });
+    const layout = layoutOf((thrown as LogError).metadata);
+    const continues = layout.isByKey
+      ? await hasInherited(topic, offset - 1, timeMs, options)
+      : await mayContinueAt(topic, offset, timeMs, { ...options, partition: 0 });
+    const cursor = { topicId: 0, positions: [{ offset, cleanOffset: 0 }], timeUs: 0 };
+    return continues ? formatCursor(extendCursor(cursor, layout)) : later;
   }
+}
+
+/** Whether a partition has a record of this time at or after this offset. If none has, a start by time omits nothing. */
+async function hasInherited(topic: Topic, offset: number, timeMs: number, options: ReadOptions) {
+  const instant = { from: new Date(timeMs), until: new Date(timeMs + 1) };
+  for await (const record of topic.read({ ...options, ...instant }))
+    if (record.offset >= offset) return true;
+  return false;
 }
 
 async function mayContinueAt(

@@ -57,7 +57,7 @@ export class Backlog {
   /** Moves past a message, and returns it. */
   pass(fields: Message): Message {
     const message = new ReadMessage(fields);
-    this.#topicId ||= message.topicId;
+    this.#topicId = message.topicId || this.#topicId;
     this.#cleanOffset = message.cleanOffset || this.#cleanOffset;
     this.#offset = message.resumeOffset;
     this.#highWatermark = message.highWatermark;

@@ -1,13 +1,21 @@
 /** Checks the cursors that programs pass to reads. */
 
-import { type Cursor, parseCursor } from "../../base/cursor.ts";
-import { partitionWithId } from "../../base/partitions.ts";
+import { ByteWriter } from "../../base/bytes.ts";
+import { type Cursor, earlierIdOf, formatCursor, parseCursor } from "../../base/cursor.ts";
+import { partitionName, partitionWithId } from "../../base/partitions.ts";
 import { layoutOf } from "../../client-core/partition-layout.ts";
 import { type ReadOptions, read } from "../../client-core/reader.ts";
+import {
+  CONSUME_REQUEST_CURSOR_NUMBER,
+  CONSUME_REQUEST_MAX_RECORDS_TAG,
+  CONSUME_REQUEST_TOPIC_TAG,
+} from "../../gen/fields.ts";
 import { invalid } from "../input.ts";
 import { LogError } from "../log-error.ts";
 import { partitionRequired } from "../partition-errors.ts";
+import type { Session } from "../session.ts";
 import type { Until } from "./log-records.ts";
+import { retrier } from "./retrier.ts";
 
 const SHOWN_CHARACTERS_MAX = 40;
 
@@ -23,17 +31,16 @@ export function toCursor(text: string, option: string): Cursor {
 
 /**
  * Makes sure that a cursor covers all partitions of this topic.
- * @returns how the topic is partitioned, and the partition of the read's key if the server has selected one
+ * @returns how the topic is partitioned, and whether the server has selected the partition of the read's key
  */
 export async function checkCursor(
   reading: Reading,
   cursor: Cursor,
-): Promise<{ isByKey: boolean; keyed?: number }> {
+): Promise<{ isByKey: boolean; isKeyed?: true }> {
   const probe = { ...reading, topicId: cursor.topicId, start: { lastRecords: 0 } };
   try {
     for await (const { partition } of read(probe)) {
-      if (partition !== undefined && partition < cursor.positions.length)
-        return { isByKey: true, keyed: partition };
+      if (partition !== undefined) return { isByKey: true, isKeyed: true };
       break;
     }
   } catch (thrown) {
@@ -47,9 +54,20 @@ export async function checkCursor(
   throw replaced(reading.topic);
 }
 
+/**
+ * A topic that had one partition shares its first ID with partition 0. A cursor of that partition must not be extended if it
+ * lies beyond the split, which a child can tell.
+ */
+export async function checkBeforeSplit(log: Session, { topic, signal }: Reading, cursor: Cursor) {
+  const request = new ByteWriter().u8(CONSUME_REQUEST_TOPIC_TAG).text(partitionName(topic, 1));
+  request.varint(CONSUME_REQUEST_CURSOR_NUMBER * 8 + 2).text(formatCursor(cursor));
+  const body = request.u8(CONSUME_REQUEST_MAX_RECORDS_TAG).varint(1).finish();
+  await retrier(log, signal)(() => log.calls.call("LogService/Consume", body, signal));
+}
+
 /** True if the server asks for a partition, and not because the topic has grown. */
 export function hasLayout({ reason, metadata }: LogError): boolean {
-  return reason === "PARTITION_REQUIRED" && metadata["grownFrom"] === undefined;
+  return reason === "PARTITION_REQUIRED" && earlierIdOf(metadata) === undefined;
 }
 
 /** The error for a cursor of one partition with this ID. @param required the server has asked for a partition */

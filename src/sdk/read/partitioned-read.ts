@@ -19,7 +19,14 @@ import { inPartition, noSuchPartition, partitionRequired } from "../partition-er
 import type { Session } from "../session.ts";
 import type { ReadOptions } from "../types.ts";
 import { Received } from "../values/values.ts";
-import { checkCursor, hasLayout, notCovered, type Reading, toCursor } from "./cursors.ts";
+import {
+  checkBeforeSplit,
+  checkCursor,
+  hasLayout,
+  notCovered,
+  type Reading,
+  toCursor,
+} from "./cursors.ts";
 import type { FollowCalls } from "./follow.ts";
 import { type Batch, isPast, logRecords } from "./log-records.ts";
 
@@ -35,8 +42,12 @@ export async function* readPartitions(
     yield* readFrom(log, reading, progress, required);
   } catch (thrown) {
     const cursor = typeof progress.from === "string" && parseCursor(progress.from);
-    const grown = cursor && thrown instanceof LogError && afterGrowth(cursor, thrown.metadata);
+    if (!cursor || !(thrown instanceof LogError)) throw thrown;
+    const grown = afterGrowth(cursor, thrown.metadata);
     if (!grown) throw thrown;
+    const isSaved = required === undefined && progress.from === options.from;
+    if (isSaved && cursor.positions.length === 1 && layoutOf(thrown.metadata).isByKey)
+      await checkBeforeSplit(log, reading, cursor);
     yield* readPartitions(log, reading, { ...options, from: formatCursor(grown) });
   }
 }
@@ -65,12 +76,15 @@ async function* readFrom(
   }
   const { topicId } = cursor;
   const partitionCount = cursor.positions.length;
-  const { isByKey, keyed } = await checkCursor(reading, cursor);
+  const { isByKey, isKeyed } = await checkCursor(reading, cursor);
   if (partition !== undefined && partition >= partitionCount) {
     throw noSuchPartition(topic, partition, partitionCount);
   }
-  const only = partition ?? keyed;
-  const selected = { start: cursor, ...(only !== undefined && { partitions: [only] }) };
+  const selected = {
+    start: cursor,
+    isKeyed,
+    ...(partition !== undefined && { partitions: [partition] }),
+  };
   yield* merged(log, reading, { topicId, partitionCount, isByKey }, selected);
 }
 
@@ -111,10 +125,10 @@ async function* merged(
   { calls }: Session,
   reading: Reading,
   layout: PartitionLayout,
-  selected: Pick<PartitionedReadOptions, "start" | "partitions">,
+  selected: Pick<PartitionedReadOptions, "start" | "partitions"> & { isKeyed?: true | undefined },
 ): AsyncGenerator<Batch> {
   const { clock, random, topic, selection, signal, triesMax = 0, until } = reading;
-  if (until?.offset !== undefined && selected.partitions === undefined) {
+  if (until?.offset !== undefined && !selected.partitions && !selected.isKeyed) {
     const advice = "pass a Date, or the option partition";
     throw partitionRequired(topic, layout, `read until offset ${until.offset}`, advice);
   }

@@ -87,6 +87,7 @@ const READ_PROPERTIES: Names<LogRecord> = {
   expiryTime: 1,
   isExpiry: 1,
   originalOffset: 1,
+  originalPartition: 1,
   partition: 1,
   cursor: 1,
 };
@@ -286,6 +287,7 @@ export class Received implements LogRecord {
   declare readonly isExpiry?: true;
   declare readonly writer?: string;
   declare readonly originalOffset?: number;
+  declare originalPartition?: number;
   readonly #id: string | undefined;
   readonly #cursorAt: ((offset: number) => string) | undefined;
   /** Only of a record that has one. */
