@@ -8,6 +8,7 @@ import type { RetentionHold } from "../base/retention-hold.ts";
 import type { Member, MemberState } from "../metadata/members.ts";
 import type { PartitionedTopic } from "../topics/records/partitioning.ts";
 import type { KeySelector, Waiting } from "../topics/records/reads.ts";
+import type { SplitGate } from "../topics/replica/split-gate.ts";
 import type { KafkaCluster } from "./kafka/kafka-cluster.ts";
 import type { ClusterTransactions } from "./transactions/cluster-transactions.ts";
 import type { TransactionSummary } from "./transactions/messages.ts";
@@ -402,6 +403,8 @@ export interface ClusterView {
   createTimeUsOf(topicId: number): number | undefined;
   /** Says which server can serve a request for the partition. It is called for every request, so it must be cheap. */
   routePartition(address: PartitionAddress, need: TopicNeed): PartitionRoute;
+  /** Undefined unless this server has a replica of the partition. It is as cheap. */
+  splitGateOf(address: PartitionAddress): SplitGate | undefined;
   /**
    * Reports an assertion that failed during a request for the partition, and quarantines its replica on this server.
    * @returns false if the error cannot be contained, so that the server must exit

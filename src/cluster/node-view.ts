@@ -22,6 +22,7 @@ import { refusalError, topicNotFound } from "../topics/definitions/errors.ts";
 import { CLUSTER_TOPIC_NAME } from "../topics/definitions/names.ts";
 import { type PartitionedTopic, partitionRequired } from "../topics/records/partitioning.ts";
 import type { Waiting } from "../topics/records/reads.ts";
+import type { SplitGate } from "../topics/replica/split-gate.ts";
 import type {
   ClusterStatus,
   ClusterSurvey,
@@ -150,14 +151,22 @@ export class NodeView implements ClusterView {
     // Every server can refuse the name of a partitioned topic.
     if (entry === undefined)
       return state.members().length > 1 && !state.partitioned(name) ? MISSING : HERE;
-    const partition = replicas.get(entry.id)?.checkpointer;
-    if (partition !== undefined) {
+    const local = replicas.get(entry.id);
+    if (local !== undefined) {
+      const partition = local.checkpointer;
+      if (local.handle.splitGate.isClosed) return this.#routeSplitting(partition);
       const { erased, keys } = partition.machine;
       return this.#routeReplica(partition, need, (isByKey || erased.isActive) && keys.isBehind);
     }
     // What is wrong with it is told here, unless others have it too.
     if (replicas.damage(entry.id) !== undefined && entry.replicas.length < 2) return HERE;
     return this.#routeAway(entry);
+  }
+
+  splitGateOf({ topic }: PartitionAddress): SplitGate | undefined {
+    const { catalogue, replicas } = this.#node;
+    const entry = catalogue.state.get(topic);
+    return entry && replicas.get(entry.id)?.handle.splitGate;
   }
 
   contain(error: unknown, { topic }: PartitionAddress): boolean {
@@ -410,6 +419,14 @@ export class NodeView implements ClusterView {
     // Without a leader, a stale replica still returns the records that it has.
     if (leader === undefined || leader.nodeId === this.nodeId) return isReadable ? HERE : UNKNOWN;
     return isReadable && this.isDown(leader.nodeId) ? HERE : { kind: "there", leader };
+  }
+
+  /** The replica here is between two layouts. If it leads, the request waits. */
+  #routeSplitting(partition: PartitionCheckpointer): PartitionRoute {
+    const leader = this.#node.directory.leaderOf(partition);
+    if (leader === undefined) partition.raft.wake();
+    const isOther = leader !== undefined && leader.nodeId !== this.nodeId;
+    return isOther ? { kind: "there", leader } : UNKNOWN;
   }
 
   /** No replica is here: a voter that is up serves the call, or names the leader. The preferred leader is tried first. */

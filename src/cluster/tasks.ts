@@ -114,6 +114,7 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
       task("check for leaders", every(5_000), () => control.checkLeaders()),
       task("create the cluster", CONTROL, () => control.createCluster()),
       task("create and delete replicas", CONTROL, () => control.reconcile()),
+      task("split partitions", CONTROL, () => control.splits.retry()),
       task("change the members of Raft groups", CONTROL, () => control.settleMembers()),
       task("place replicas", CONTROL, () => control.place()),
       task("announce replication factors", every(10_000), () =>

@@ -1,25 +1,30 @@
 import { ProglogError } from "../base/errors.ts";
+import { LEVELS, needLevel } from "../base/features.ts";
 import { PARTITION_COUNT_MAX, topicOfName } from "../base/partitions.ts";
 import { GROUP_SETTINGS } from "../base/setting-definitions.ts";
 import { isReserved } from "../metadata/topic-commands.ts";
-import { hasQuota, ORDER_TOTAL } from "../topics/definitions/settings.ts";
+import { hasQuota, ORDER_TOTAL, PARTITIONED_BY_CLIENT } from "../topics/definitions/settings.ts";
 import { indivisibleLimit } from "../topics/delivery/quota.ts";
 import type { Growth } from "../topics/topics.ts";
 import type { LocalNode } from "./local-node.ts";
 import type { LocalReplica } from "./replicas/reconciler.ts";
 
+/** Whether the topic grows by splitting its partitions. One with several partitions keeps its rule. */
+export function isSplit({ handle }: LocalReplica, { isByClient }: Growth): boolean {
+  const isByKey = handle.info.settings.partitioning !== PARTITIONED_BY_CLIENT;
+  return handle.partition?.topic.isByKey ?? (isByKey && !isByClient);
+}
+
 /**
  * Checks that a topic can get another number of partitions than it has.
  * @param first the topic's first partition
- * @throws SETTING_INVALID, TOPIC_RESERVED, TOPIC_LIMIT
+ * @throws SETTING_INVALID, TOPIC_RESERVED, TOPIC_LIMIT, FEATURE_LEVEL_LOW
  */
-export function checkGrowth(
-  node: LocalNode,
-  first: LocalReplica,
-  { partitionCount, isByClient }: Growth,
-): void {
+export function checkGrowth(node: LocalNode, first: LocalReplica, growth: Growth): void {
+  const { partitionCount } = growth;
+  const splits = isSplit(first, growth);
   const topic = topicOfName(first.entry.name);
-  const { partitionCount: present = 1, isByKey } = first.handle.partition?.topic ?? {};
+  const { partitionCount: present = 1 } = first.handle.partition?.topic ?? {};
   const what = `change the number of partitions of topic "${topic}" to ${partitionCount}`;
   const invalid = (field: string, why: string) =>
     new ProglogError("SETTING_INVALID", `Cannot ${what}: ${why}`, {
@@ -36,18 +41,21 @@ export function checkGrowth(
       { metadata: { topic } },
     );
   }
-  if (isByKey) {
+  if (splits && partitionCount % present !== 0) {
+    const lower = partitionCount - (partitionCount % present);
+    const totals = [lower, lower + present, lower + 2 * present]
+      .filter((total) => total > present && total <= PARTITION_COUNT_MAX)
+      .slice(0, 2);
+    const advice =
+      totals.length > 0
+        ? `such as ${totals.join(" or ")}`
+        : `and the limit is ${PARTITION_COUNT_MAX}`;
     throw invalid(
       "partitions",
-      "it is partitioned by key, and a key must keep its partition. Create a topic with more partitions, and copy the records to it",
+      `it is partitioned by key, so the number must be a multiple of ${present}, ${advice}`,
     );
   }
-  if (present === 1 && !isByClient) {
-    throw invalid(
-      "partitioning",
-      "a key could then have records in several partitions, and appends with a key would have to name one. To accept this, set partitioning to client (PARTITIONING_CLIENT in the API)",
-    );
-  }
+  if (splits) needLevel(node.hasLevel, LEVELS.splits, what);
   for (const { name, settings, state } of first.machine.state.groups.all()) {
     const limit = indivisibleLimit(settings, partitionCount);
     if (limit !== undefined) {
@@ -56,7 +64,8 @@ export function checkGrowth(
         `its consumer group "${name}" has a ${GROUP_SETTINGS[limit].field} of ${settings[limit]}, and each partition needs a share. Raise that limit first`,
       );
     }
-    const limited = hasQuota(settings) ? [state, ...first.handle.groups.led.otherStates(name)] : [];
+    const limited =
+      hasQuota(settings) && !splits ? [state, ...first.handle.groups.led.otherStates(name)] : [];
     if (limited.some((one) => one.settings.paused === 0 || one.inFlight > 0)) {
       throw invalid(
         "partitions",

@@ -52,7 +52,7 @@ import type { TrimHold } from "./maintenance/trim-hold.ts";
 import type { NodeView } from "./node-view.ts";
 import { type AcceptedOutcome, foreignOutcome } from "./replicas/catalogue-replica.ts";
 import type { LocalReplica } from "./replicas/reconciler.ts";
-import { checkGrowth } from "./topic-growth.ts";
+import { checkGrowth, isSplit } from "./topic-growth.ts";
 import { completeBeforeDeletion } from "./transactions/deletion.ts";
 
 /** Plans for a new topic, each after the one before was out of date. */
@@ -210,6 +210,7 @@ export class TopicRegistry implements Topics {
   #handle(name: string, topicId?: number): PartitionHandle {
     const { machine, handle } = this.#node.replicas.find(name, topicId);
     if (machine.state.isRestoring) throw topicRestoring(name);
+    handle.splitGate.check();
     return handle;
   }
 
@@ -250,7 +251,7 @@ export class TopicRegistry implements Topics {
     });
   }
 
-  /** Adds partitions with the settings and consumer groups of the first one. @returns the number that there were before */
+  /** Splits the partitions, or adds some with the settings and consumer groups of the first one. @returns the number that there were before */
   async #addEntries(first: LocalReplica, growth: Growth, waiting: Waiting): Promise<number> {
     const { handle, machine } = first;
     await this.#view.confirmCatalogue(waiting);
@@ -264,7 +265,8 @@ export class TopicRegistry implements Topics {
     const count = growth.partitionCount - partitionCount;
     if (count === 0) return partitionCount;
     checkGrowth(this.#node, first, growth);
-    const groups = [...machine.state.groups.all()];
+    const splits = isSplit(first, growth);
+    const groups = splits ? [] : [...machine.state.groups.all()];
     const encoded = new ByteWriter();
     FIRST_GROUPS.write(encoded, groups);
     this.#refuseTooLarge(
@@ -275,21 +277,14 @@ export class TopicRegistry implements Topics {
     );
     if (growth.validateOnly) return partitionCount;
     const { topicCountMax } = this.#node.settings;
-    const partitions = planPartitions(
-      this.#view.layout(),
-      name,
-      effectiveSettings.replicationFactor,
-      count,
+    const topic = { name, topicId, topicCountMax };
+    const plan = () =>
+      planPartitions(this.#view.layout(), name, effectiveSettings.replicationFactor, count);
+    await this.#node.catalogue.submit(
+      splits
+        ? { kind: "split", ...topic, partitionCount: growth.partitionCount }
+        : { kind: "grow", ...topic, settings, groups, partitions: plan() },
     );
-    await this.#node.catalogue.submit({
-      kind: "grow",
-      name,
-      topicId,
-      topicCountMax,
-      settings,
-      groups,
-      partitions,
-    });
     await this.#view.confirmCatalogue(waiting).catch((error) => {
       throw outcomeUnknown(error);
     });
@@ -374,7 +369,7 @@ function refuseRepartitioning(
     if (wanted === undefined || wanted === present[field]) continue;
     throw new ProglogError(
       "SETTING_INVALID",
-      `Cannot change ${field} by an update: a key must keep its partition. A topic that is not partitioned by key can grow with "proglog topic add-partitions" (TopicService.AddPartitions in the API)`,
+      `Cannot change ${field} by an update. A topic can grow with "proglog topic add-partitions" (TopicService.AddPartitions in the API)`,
       { metadata: { field } },
     );
   }

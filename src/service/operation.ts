@@ -66,6 +66,8 @@ export interface Operation<Request, Result> extends Rule<Request> {
     context: RequestContext,
     need: TopicNeed,
   ) => Promise<Result>;
+  /** Its result continues to read, and checks the `SplitGate` at each step. */
+  readonly staysOpen?: true | undefined;
   /** Counts the records of a request, for a caller that has limits. */
   readonly meterRequest?: ((request: Request, meter: CallerMeter) => void) | undefined;
   /** Counts the records of a result. @returns the result, or a stream that counts its records as they pass */

@@ -1,6 +1,7 @@
 import { unknownAccess } from "../access/access-control.ts";
 import { assert, InvariantError } from "../base/errors.ts";
 import { type HasLevel, LEVELS } from "../base/features.ts";
+import { hasSplit } from "../base/generations.ts";
 import { partitionIdOf, partitionName } from "../base/partitions.ts";
 import { KIB } from "../base/units.ts";
 import { topicNotFound } from "../topics/definitions/errors.ts";
@@ -16,6 +17,7 @@ import { KafkaDirectory } from "./kafka/directory.ts";
 import type { RemoteLog } from "./log/remote-log.ts";
 import type { NodeSource } from "./node-source.ts";
 import type { Attempt, Operation, Target, TopicRequest } from "./operation.ts";
+import { serveUnlessSplit } from "./routing/across-splits.ts";
 import { onAllPartitions, type PartitionOutcome } from "./routing/all-partitions.ts";
 import { notLeader } from "./routing/errors.ts";
 import { LeaderSearch, sharedWaitEndMs } from "./routing/leader-search.ts";
@@ -198,7 +200,7 @@ export class Service {
       if (route.kind !== "here")
         throw notLeader(target.topic, route.kind === "there" ? route.leader : undefined);
       try {
-        outcome = await operation.serve(node, request, context, target.need);
+        outcome = await serveUnlessSplit(node, operation, request, context, target);
       } catch (thrown) {
         throw context.toError(thrown, target);
       }
@@ -213,7 +215,7 @@ export class Service {
     } else {
       // Nearly all requests are served here at the first attempt, without the cost of a search.
       try {
-        outcome = await operation.serve(node, request, context, target.need);
+        outcome = await serveUnlessSplit(node, operation, request, context, target);
       } catch (error) {
         const call = { operation, request, context, forward, span };
         outcome = await this.#route(call, target, { error });
@@ -316,10 +318,12 @@ export class Service {
       const waitEndMs = sharedWaitEndMs(context);
       const firstTopicId = firstIdOf(topic);
       const changed = call.changed?.firstTopicId === firstTopicId ? call.changed.outcomes : [];
-      const outcomes = await onAllPartitions(
-        topic,
-        async (partition) => changed[partition] ?? (await settle(partition, waitEndMs)),
-      );
+      // A child has what was changed in its parent before the split.
+      const isInherited = operation.isForWholeTopic && hasSplit(topic.generations);
+      const outcomes = await onAllPartitions(topic, async (partition) => {
+        const kept = changed[isInherited ? partition % changed.length : partition];
+        return kept ? { ...kept, partition } : await settle(partition, waitEndMs);
+      });
       if (!outcomes.some(({ error }) => mayBeMisrouted(error))) return outcomes;
       if (operation.isWrite)
         call.changed = {
@@ -381,14 +385,15 @@ export class Service {
     target: Target,
     { partition, failed, waitEndMs }: SearchOptions,
   ): Promise<Result | Other> {
-    const { isWrite, serve, serveInSteps } = operation;
+    const { isWrite, serveInSteps } = operation;
     const node = this.#node;
     const search = new LeaderSearch(target, isWrite, context, node.view, waitEndMs);
     return await search.run<Result | Other>(async (found) => {
       // If the search has brought this server's catalogue up to date, `#route` starts again.
       const name = partition?.topic.name ?? target.topic;
       if (node.view.partitioned(name)?.id !== partition?.topic.id) throw topicNotFound(name);
-      if (found === undefined) return await serve(node, request, context, search.need);
+      if (found === undefined)
+        return await serveUnlessSplit(node, operation, request, context, target, search.need);
       if (serveInSteps && context.meter !== undefined && this.#remote !== undefined) {
         const runStep = this.#stepsOf(operation, context, target, partition, this.#remote);
         const inSteps = serveInSteps(node, request, context, runStep);

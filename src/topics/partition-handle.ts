@@ -45,6 +45,7 @@ import { PartitionKeyedRecords, type SearchedPartition } from "./keys/keyed-reco
 import { readLastRecords } from "./keys/last-records.ts";
 import { type KeyWalk, OrderedKeys, type OrderedQuery } from "./keys/ordered-keys.ts";
 import { StreamRecordsEnd } from "./keys/stream-records-end.ts";
+import { errorOfMisrouted } from "./producers/misrouted-batches.ts";
 import { clientIdOf, ownedId } from "./producers/producer-owners.ts";
 import { type AppendedBatch, IN_FLIGHT_MAX } from "./producers/producers.ts";
 import { RECORD_IDS_MAX } from "./producers/record-ids.ts";
@@ -87,6 +88,7 @@ import { countExpiring } from "./records/ttl.ts";
 import { PartitionUsage } from "./records/usage.ts";
 import type { PartitionChanges } from "./replica/changes.ts";
 import type { PartitionMachine } from "./replica/partition-machine.ts";
+import { SplitGate } from "./replica/split-gate.ts";
 import { Schedules } from "./schedules/schedules.ts";
 import type { UnchangedHashes } from "./state/batches.ts";
 import type { CommandOf, ProposedAppend, ProposedCommand } from "./state/commands.ts";
@@ -175,6 +177,7 @@ export class PartitionHandle implements Partition {
   readonly idBase: number;
   partition: PartitionOfTopic | undefined;
   isGrowing = false;
+  readonly splitGate: SplitGate;
   #entry: Entry;
   readonly #replica: PartitionMachine;
   readonly #raft: Replica<CommandOutcome, ProposedCommand>;
@@ -231,6 +234,7 @@ export class PartitionHandle implements Partition {
     this.usage = new PartitionUsage(usage);
     this.#entry = entry;
     this.partition = partitionOf(entry);
+    this.splitGate = new SplitGate(this, replica.state);
     this.#replica = replica;
     this.#raft = raft;
     this.#isSynced = isSynced;
@@ -286,6 +290,19 @@ export class PartitionHandle implements Partition {
     this.#entry = entry;
     this.partition = partitionOf(entry);
     for (const tail of this.usage.tails) tail.checkTopic();
+    if (!this.splitGate.hasSplit) return;
+    for (const waiting of this.#waitingReaders) waiting.interrupt(this.splitGate.error());
+  }
+
+  get #waitingReaders() {
+    const { keys, reader, uncommitted, withKafkaOpen } = this.#replica;
+    return [reader.waiting, withKafkaOpen.waiting, uncommitted.waiting, keys.waiters];
+  }
+
+  /** Divides this partition, whose topic now has `count` of them. */
+  async split(count: number): Promise<void> {
+    const partition = this.partition?.index ?? 0;
+    await this.#propose({ kind: "split", partition, count }, "split", { headroomBytes: 0 });
   }
 
   get tombstoneBounds(): TombstoneBounds {
@@ -315,6 +332,9 @@ export class PartitionHandle implements Partition {
   }
 
   produce(batch: ProduceBatch, options: Appending = {}): Promise<Acknowledgement> {
+    // The batch may wait below, and a split may pass meanwhile.
+    if (options.partitionCount === undefined)
+      return this.produce(batch, { ...options, partitionCount: this.splitGate.partitionCount });
     if (this.#held !== undefined) return this.#held.then(() => this.produce(batch, options));
     if (!mayHaveDeadlines(this.#replica.state)) return this.#producePassed(batch, options);
     const { isLeaderReady, leaderReplicaId, replicaId } = this.#raft;
@@ -323,6 +343,8 @@ export class PartitionHandle implements Partition {
       const confirming = noneWritten(this.#raft.readIndex(options.caller));
       return this.#holdUntil(confirming, () => this.produce(batch, options));
     }
+    if (this.splitGate.hasSplit && this.#misroutingOf(batch, options))
+      return this.#producePassed(batch, options);
     const passing = this.expiry.passBatch(recordsOf(batch), batch.unchanged?.keys, options.caller);
     if (passing === undefined) return this.#producePassed(batch, options);
     return this.#holdUntil(passing, () => this.#producePassed(batch, options));
@@ -433,18 +455,18 @@ export class PartitionHandle implements Partition {
     let annotated: AnnotatedBatch | undefined;
     let recordBytes: number;
     let streamRecords: ProposedAppend["streamRecords"];
-    const { partition } = this;
+    const { splitGate } = this;
+    const { partitionCount } = splitGate;
+    const misrouted = this.#misroutingOf(batch, options);
+    const hasProducer = (producer ?? kafkaProducer) !== undefined;
     try {
-      if (partition !== undefined) {
-        checkRecordsBelong(partition, sent);
-        for (const key of unchanged?.keys ?? []) checkKeyBelongs(partition, key);
-      }
+      if (misrouted && !(hasProducer && splitGate.hasSplit && !splitGate.isClosed)) throw misrouted;
       tombstones = marked && this.#factsOf(marked);
       streamRecords = this.#streamRecordsOf(sent, batch, options);
       annotated = this.#annotate(sent, batch, options.sender);
       recordBytes = this.#check(annotated?.records ?? sent, sent, batch.isOwn);
       if (producer !== undefined) checkProducerId(producer.id);
-      if (unchanged !== undefined) {
+      if (unchanged !== undefined && misrouted === undefined) {
         const { since } = unchanged;
         if (this.#replica.isFarBack(since)) return this.#produceExpired(batch, since, options);
         if (this.#raft.isLeaderReady && !this.#replica.conflicts.isKnown(since)) {
@@ -465,7 +487,7 @@ export class PartitionHandle implements Partition {
       producer: ownedBy(options.owner, producer),
       fencingToken,
       fencingScope,
-      unchanged: unchanged && this.#conditionOf(unchanged),
+      unchanged: unchanged && !misrouted ? this.#conditionOf(unchanged) : undefined,
       annotations: annotated?.annotations,
       tombstones,
       deletedKeys,
@@ -475,12 +497,19 @@ export class PartitionHandle implements Partition {
       stored: isKept ? records.stored : undefined,
       keptTombstones,
       hasTtl: this.#hasTtl(batch, sent),
+      partitionCount: misrouted ? 0 : splitGate.hasSplit ? partitionCount : undefined,
       records,
     };
     const startMs = this.#clock.monotonicMs();
     const proposed = this.#proposeInTurn(command, bytes, options);
     const acknowledge = (outcome: CommandOutcome): Acknowledgement => {
-      if (outcome.kind !== "appended") throw this.#refused(outcome);
+      if (outcome.kind !== "appended") {
+        const refusal = this.#refused(outcome);
+        if (misrouted) throw errorOfMisrouted(refusal, misrouted, hasProducer);
+        throw refusal.reason === "PARTITION_REQUIRED"
+          ? splitGate.refusalOf(partitionCount)
+          : refusal;
+      }
       const { recordCount, duplicate, duplicates } = outcome;
       if (!duplicate) {
         const seconds = (this.#clock.monotonicMs() - startMs) / 1_000;
@@ -498,6 +527,22 @@ export class PartitionHandle implements Partition {
       if (producer === undefined || producer.epoch >= epochFloor) return acknowledge(outcome);
       return confirmRetry(this.uncommitted, producer, sent, outcome).then(acknowledge);
     });
+  }
+
+  /** Why the batch does not belong to this partition, if it does not. */
+  #misroutingOf(batch: ProduceBatch, options: Appending): ProglogError | undefined {
+    const { partition, splitGate } = this;
+    const { partitionCount = splitGate.partitionCount } = options;
+    if (splitGate.isSplitSince(partitionCount)) return splitGate.refusalOf(partitionCount);
+    if (partition === undefined) return undefined;
+    try {
+      checkRecordsBelong(partition, recordsOf(batch));
+      for (const key of batch.unchanged?.keys ?? []) checkKeyBelongs(partition, key);
+      return undefined;
+    } catch (thrown) {
+      if (hasReason(thrown, "WRONG_PARTITION")) return thrown;
+      throw thrown;
+    }
   }
 
   /** Says in each tombstone whether it erases its key. @returns undefined if the batch has none, or they need no look */
@@ -1069,10 +1114,7 @@ export class PartitionHandle implements Partition {
     this.jobs.endPolls();
     this.delays.close();
     this.expiry.stop();
-    this.#replica.reader.waiting.close(this.#gone);
-    this.#replica.withKafkaOpen.waiting.close(this.#gone);
-    this.#replica.uncommitted.waiting.close(this.#gone);
-    this.#replica.keys.waiters.close(this.#gone);
+    for (const waiting of this.#waitingReaders) waiting.close(this.#gone);
   }
 
   /**

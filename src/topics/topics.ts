@@ -61,6 +61,7 @@ import type {
   Waiting,
 } from "./records/reads.ts";
 import type { PartitionChanges } from "./replica/changes.ts";
+import type { SplitGate } from "./replica/split-gate.ts";
 import type { Schedules } from "./schedules/schedules.ts";
 import type { Enlistment } from "./transactions/commands.ts";
 import type { TransactionTable } from "./transactions/table.ts";
@@ -157,12 +158,14 @@ export interface Appending extends Waiting {
   readonly owner?: string | undefined;
   /** The batch has only the server's own tombstones. Their erasure frees space, so they may use the headroom (ADR 101). */
   readonly usesHeadroom?: boolean;
+  /** The number of partitions by which the batch was routed; by default the present one. After a split, it can only be a retry. */
+  readonly partitionCount?: number | undefined;
 }
 
 /** See `AddPartitionsRequest` in topic_service.proto. */
 export interface Growth {
   readonly partitionCount: number;
-  /** The caller has chosen partitioning by client. */
+  /** The caller has chosen partitioning by client. It matters only for a topic with one partition. */
   readonly isByClient: boolean;
   readonly validateOnly: boolean;
 }
@@ -387,6 +390,7 @@ export interface Partition extends PartitionView {
   readonly partition?: PartitionOfTopic | undefined;
   /** Its settings and consumer groups are being copied to new partitions, and must not change meanwhile. */
   readonly isGrowing?: boolean;
+  readonly splitGate?: SplitGate;
   readonly tombstoneBounds: TombstoneBounds;
   /** Undefined: compaction was never on. */
   readonly compaction: CompactionProgress | undefined;

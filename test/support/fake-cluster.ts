@@ -70,6 +70,10 @@ export class FakeCluster implements ClusterView {
     return this.memberList.some((member) => member.nodeId === nodeId && member.isUp === false);
   }
 
+  splitGateOf(): undefined {
+    return undefined;
+  }
+
   createTimeUsOf(): undefined {
     return undefined;
   }

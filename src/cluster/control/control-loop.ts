@@ -45,6 +45,7 @@ import type { ReplicaHealth } from "../maintenance/replica-health.ts";
 import type { NodeView } from "../node-view.ts";
 import type { PartitionCheckpointer } from "../replicas/open-partition.ts";
 import { inspectDirectories } from "../replicas/replica-files.ts";
+import { SplitProposer } from "../splits/proposer.ts";
 import { joinCluster } from "../startup/bootstrap.ts";
 import { hasExpectedVoters, isEstablished } from "../startup/first-voters.ts";
 import { callerOf } from "../waiting.ts";
@@ -77,6 +78,7 @@ export class ControlLoop {
   readonly #membership: MembershipController;
   readonly leaders: LeaderMover;
   readonly placer: Placer;
+  readonly splits: SplitProposer;
   readonly #stopping: AbortSignal;
 
   /** The catalogue is known to have been up to date since the start. */
@@ -108,6 +110,7 @@ export class ControlLoop {
   constructor(node: LocalNode, view: NodeView, health: ReplicaHealth, stopping: AbortSignal) {
     this.#node = node;
     this.#view = view;
+    this.splits = new SplitProposer(node);
     this.placer = new Placer(node, view);
     this.#membership = new MembershipController(
       node,
@@ -147,6 +150,7 @@ export class ControlLoop {
 
   /** The leader or the members of a partition have changed. */
   partitionChanged(partitionId: number): void {
+    this.splits.changed(partitionId);
     this.placer.changed(partitionId);
     this.#unsettled.add(partitionId);
     this.#changeCount += 1;
@@ -164,6 +168,7 @@ export class ControlLoop {
   #addChanged(partitionIds: Iterable<number>): void {
     for (const partitionId of partitionIds) {
       this.#unreconciled.add(partitionId);
+      this.splits.changed(partitionId);
       this.placer.changed(partitionId);
       this.#unsettled.add(partitionId);
       const partition = this.#node.replicas.get(partitionId)?.checkpointer;

@@ -32,6 +32,8 @@ export class MembershipController {
     const placement = this.#node.catalogue.state.partition(partitionId);
     if (placement === undefined) return true;
     if (!raft.isLeaderReady || this.#busy.has(partitionId)) return false;
+    // The children's replicas begin on the servers that have the parent at its split.
+    if (this.#node.replicas.get(partitionId)?.handle.splitGate.isClosed) return false;
     this.#busy.add(partitionId);
     try {
       return await this.#step(partition, placement);

@@ -2,7 +2,7 @@ import type { Abortable } from "../../base/abortable.ts";
 import { rethrowBug } from "../../base/bugs.ts";
 import { MalformedBytesError, NewerFormatError } from "../../base/bytes.ts";
 import { assertShared, ProglogError } from "../../base/errors.ts";
-import { FEATURE_LEVEL, LEVEL_FLOOR, levelRefusal } from "../../base/features.ts";
+import { FEATURE_LEVEL, LEVEL_FLOOR, LEVELS, levelRefusal } from "../../base/features.ts";
 import { DAY_MS } from "../../base/units.ts";
 import {
   type CatalogueCommand,
@@ -299,7 +299,8 @@ class Catalogue implements DurableStateMachine<CatalogueOutcome, ProposedCatalog
 
   levelRefusal({ kind }: ProposedCatalogueCommand): ProglogError | undefined {
     if (KINDS_OF_ALL_RELEASES.has(kind)) return undefined;
-    return levelRefusal(this.state.featureLevel, LEVEL_FLOOR, `replicate the command "${kind}"`);
+    const level = kind === "split" ? LEVELS.splits : LEVEL_FLOOR;
+    return levelRefusal(this.state.featureLevel, level, `replicate the command "${kind}"`);
   }
 
   canShare(): boolean {

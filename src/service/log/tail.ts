@@ -64,6 +64,7 @@ export interface TailResult {
  */
 export const TAIL: Operation<TailRequest, TailResult> = {
   ...BY_SELECTION,
+  staysOpen: true,
 
   async serve(node, given, context, need) {
     const topic = node.topicOf(given);

@@ -74,7 +74,7 @@ export function isIdOf({ topicId }: TopicRequest, topic: PartitionedTopic | unde
 
 /** True if the request's ID may be that of a generation which this server does not know yet. */
 export function mayHaveGrown(request: TopicRequest, topic: PartitionedTopic | undefined): boolean {
-  return topic?.isByKey === false && (request.topicId ?? 0) > topic.id + topic.partitionCount;
+  return topic !== undefined && (request.topicId ?? 0) > topic.id + topic.partitionCount;
 }
 
 /**

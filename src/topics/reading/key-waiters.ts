@@ -110,6 +110,11 @@ export class KeyWaiters {
   /** Fails all readers that wait, now and later, with `error`. */
   close(error: ProglogError): void {
     this.#closed ??= error;
+    this.interrupt(error);
+  }
+
+  /** Fails the readers that wait now. */
+  interrupt(error: ProglogError): void {
     for (const waiters of this.#takeAll()) for (const waiter of waiters) waiter.fail(error);
   }
 

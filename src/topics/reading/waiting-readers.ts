@@ -60,9 +60,13 @@ export class WaitingReaders {
   /** Fails all readers that wait, now and later, with `error`. */
   close(error: ProglogError): void {
     this.#closed ??= error;
-    for (const wait of this.#waits) {
-      this.#waits.delete(wait);
-      wait.reader.fail(error);
+    this.interrupt(error);
+  }
+
+  /** Fails the readers that wait now. */
+  interrupt(error: ProglogError): void {
+    for (const wait of [...this.#waits]) {
+      if (this.#waits.delete(wait)) wait.reader.fail(error);
     }
   }
 

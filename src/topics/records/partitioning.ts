@@ -2,7 +2,7 @@
 
 import type { RecordSpans } from "../../base/bytes.ts";
 import { ProglogError, shortened } from "../../base/errors.ts";
-import { type Generations, hasSplit } from "../../base/generations.ts";
+import { type Generation, type Generations, hasSplit } from "../../base/generations.ts";
 import { parsePartitionName, partitionName, partitionOfKey } from "../../base/partitions.ts";
 import {
   PARTITIONED_BY_CLIENT,
@@ -85,12 +85,17 @@ export function withLayout<Settings extends TopicSettings>(
 /** @throws PARTITION_REQUIRED if the topic had this ID before it grew, because the caller would miss partitions */
 export function checkNotGrown(topic: PartitionedTopic | undefined, topicId: number): void {
   const earlier = topic?.generations?.find(({ id }) => id === topicId);
-  if (topic === undefined || earlier === undefined || topicId === topic.id) return;
-  throw new ProglogError(
+  if (topic !== undefined && earlier !== undefined && topicId !== topic.id)
+    throw grownError(topic, earlier);
+}
+
+/** The error for a request that was routed by an earlier generation of its topic. */
+export function grownError(topic: PartitionedTopic, earlier: Generation): ProglogError {
+  return new ProglogError(
     "PARTITION_REQUIRED",
     `Cannot continue with topic "${topic.name}": it has grown from ${earlier.partitionCount} to ${topic.partitionCount} partitions. ` +
       `Start again. In the API, set topic_id to ${topic.id}, and include the new partitions`,
-    { metadata: { ...metadataOf(topic), grownFrom: topicId } },
+    { metadata: { ...metadataOf(topic), grownFrom: earlier.id } },
   );
 }
 

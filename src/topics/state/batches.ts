@@ -37,6 +37,7 @@ import { ENLISTMENT, type Enlistment } from "../transactions/commands.ts";
 /**
  * Batches of records in a topic's entries (see `commands.ts`), each as
  *
+ *     [246 u8][count varint]? the number of partitions by which it was routed, if its topic has split
  *     [247 u8][1 u8]? its records may have a ttl, and the leader has applied the topic's `key-ttl`
  *     [248 u8][look-up of deletions: see DELETION_LOOKUP]?
  *     [250 u8][its erasing tombstones: see DELETED_KEYS]?
@@ -88,6 +89,8 @@ const HAS_KEPT_TOMBSTONES = 16_384;
 const KEPT_TOMBSTONES_PREFIX = 249;
 const HAS_TTL = 65_536;
 const TTL_PREFIX = 247;
+const HAS_PARTITION_COUNT = 131_072;
+const PARTITION_COUNT_PREFIX = 246;
 /** The conditions that are allowed in entries of kinds 1 and 5. */
 export const CONDITIONS_OF_APPEND = HAS_EXPECTED_OFFSET | HAS_PRODUCER | HAS_FENCING_TOKEN;
 /** The conditions that are allowed in entries of kind 7. */
@@ -110,7 +113,7 @@ export const CONDITIONS_OF_LOOKUPS =
   HAS_KEPT_TOMBSTONES;
 /** The conditions that are allowed in entries of kind 50. */
 export const CONDITIONS_ALL =
-  CONDITIONS_OF_LOOKUPS | HAS_DELETED_KEYS | HAS_DELETION_LOOKUP | HAS_TTL;
+  CONDITIONS_OF_LOOKUPS | HAS_DELETED_KEYS | HAS_DELETION_LOOKUP | HAS_TTL | HAS_PARTITION_COUNT;
 
 /** See `MarkedRecords`. With these facts, applying a batch need not parse its records. */
 const TOMBSTONE_FACTS = struct({ isErasing: FLAG, isUnmarked: FLAG });
@@ -146,6 +149,8 @@ interface AppendConditions {
   readonly transaction?: Enlistment | undefined;
   /** Its records may have a `ttl`. Every batch of a topic with `key-ttl` says so. */
   readonly hasTtl?: boolean | undefined;
+  /** The number of partitions by which it was routed. Every batch of a topic that has split says so. With 0, it can only be a retry. */
+  readonly partitionCount?: number | undefined;
 }
 
 /** No record from `since` on may have a key with one of these hashes. */
@@ -262,9 +267,11 @@ function encodeConditions(batch: AppendConditions): Uint8Array {
     (kafkaProducer === undefined ? 0 : HAS_KAFKA_PRODUCER) |
     (stored === undefined ? 0 : HAS_STORED_BATCH);
   const { streamRecords, keptTombstones, deletedKeys, deletionLookup, hasTtl } = batch;
-  if (conditions === 0 && (transaction ?? tombstones ?? streamRecords ?? deletedKeys) === undefined)
-    return hasTtl ? ONLY_TTL : NO_CONDITIONS;
+  const { partitionCount } = batch;
+  const prefixed = transaction ?? tombstones ?? streamRecords ?? deletedKeys ?? partitionCount;
+  if (conditions === 0 && prefixed === undefined) return hasTtl ? ONLY_TTL : NO_CONDITIONS;
   const writer = new ByteWriter();
+  if (partitionCount !== undefined) writer.u8(PARTITION_COUNT_PREFIX).varint(partitionCount);
   if (hasTtl) FLAG.write(writer.u8(TTL_PREFIX), true);
   if (deletionLookup !== undefined)
     DELETION_LOOKUP.write(writer.u8(DELETION_LOOKUP_PREFIX), deletionLookup);
@@ -346,6 +353,7 @@ export class BatchReader {
   }
 
   read(clockUs: number): AppendCommand {
+    const partitionCount = this.#prefixed(HAS_PARTITION_COUNT, PARTITION_COUNT_PREFIX, INTEGER);
     const hasTtl = this.#prefixed(HAS_TTL, TTL_PREFIX, FLAG);
     const deletionLookup = this.#prefixed(
       HAS_DELETION_LOOKUP,
@@ -398,6 +406,7 @@ export class BatchReader {
       transaction,
       recordCount,
       ...(hasTtl && { hasTtl }),
+      ...(partitionCount !== undefined && { partitionCount }),
       ...(deletedKeys && { deletedKeys }),
       ...(deletionLookup && { deletionLookup }),
       ...(annotations?.ids.length && { idRecords: this.#lastRecords(recordCount) }),

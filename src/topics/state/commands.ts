@@ -78,7 +78,7 @@ import { ERASED_TOMBSTONES } from "./tombstone-removal.ts";
  *    27 appends   as kind 17, and with stored batches (128), whose records are not in the count, from feature level 13 on
  *    28 appends   as kind 27, and with transactions, from feature level 15 on
  *    48 appends   as kind 28, and with look-ups of record IDs and facts about tombstones, from feature level 25 on
- *    50 appends   as kind 48, and with the keys whose record IDs end and with `ttl`, from feature level 26 on
+ *    50 appends   as kind 48, and with the keys whose record IDs end, `ttl` and the number of partitions, from feature level 26 on
  *
  * Kinds 5 and 7 are several commands of kind 1 that came while an entry was being journalled: each is
  * judged by itself, one after the other, as if it had an entry of its own. Kind 7 is used only when a batch
@@ -510,6 +510,7 @@ export function concernsDeletions({ deletedKeys, deletionLookup }: ProposedAppen
 
 function kindOfAppend(batch: ProposedAppend): number {
   if (batch.hasTtl || concernsDeletions(batch)) return KIND_DELETING_APPENDS;
+  if (batch.partitionCount !== undefined) return KIND_DELETING_APPENDS;
   if (batch.lookup !== undefined || batch.tombstones !== undefined) return KIND_LOOKED_UP_APPENDS;
   if ((batch.streamRecords ?? batch.keptTombstones) !== undefined) return KIND_LOOKED_UP_APPENDS;
   if (batch.unchanged?.endsWithDeletions) return KIND_LOOKED_UP_APPENDS;

@@ -26,7 +26,11 @@ export function refusalOfCommand(
     return levelRefusal(hasLevel, LEVELS.endedIds, "end the record IDs of a deleted key");
   if (command.kind === "walked-deadlines" || (command.kind === "append" && command.hasTtl))
     return levelRefusal(hasLevel, LEVELS.keyExpiry, "give a key a time to live");
-  if (command.kind === "split") return levelRefusal(hasLevel, LEVELS.splits, "split a partition");
+  if (
+    command.kind === "split" ||
+    (command.kind === "append" && command.partitionCount !== undefined)
+  )
+    return levelRefusal(hasLevel, LEVELS.splits, "split a partition");
   if (command.kind === "cancel-delayed")
     return levelRefusal(hasLevel, LEVELS.hiddenJobs, "hide a canceled job from readers");
   if (command.kind === "note-deletion" || command.kind === "erase-trimmed")

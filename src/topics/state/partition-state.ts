@@ -699,6 +699,9 @@ export class PartitionState {
       if (refusal?.reason === "SEQUENCE_TOO_OLD") return refusal;
       if (refusal !== undefined) return this.#fenced(command) ?? refusal;
     }
+    // This precedes the record IDs, because those of another partition's keys may have ended there.
+    const partitionCount = data.lineage && (data.settings.partitions ?? 1);
+    if (command.partitionCount !== partitionCount) return refuse("PARTITION_REQUIRED", {});
     const ofIds =
       command.annotations &&
       refusalOfIds(data.staged, command.annotations, transaction !== undefined);
