@@ -38,3 +38,14 @@ export function topicIdsOf(topicId: number, generations: Generations): number[] 
 export function hasSplit(generations: Generations): boolean {
   return generations?.at(-1)?.isSplit === true;
 }
+
+/** The IDs of the partitions from which one was split, oldest first, and then its own. Each is the ID of one that has had its keys. */
+export function ancestorIdsOf(
+  topicId: number,
+  generations: Generations,
+  partition: number,
+): number[] {
+  const counts = hasSplit(generations) ? generations?.map((one) => one.partitionCount) : undefined;
+  const ancestors = new Set(counts?.map((count) => partition % count) ?? [partition]);
+  return Array.from(ancestors, (ancestor) => ownIdOf(topicId, generations, ancestor));
+}
