@@ -12,12 +12,12 @@ import {
   type PartitionOfTopic,
   partitionRequired,
 } from "../topics/records/partitioning.ts";
+import { serveUnlessSplit } from "./across-splits.ts";
 import type { Change, RequestContext } from "./context.ts";
 import { KafkaDirectory } from "./kafka/directory.ts";
 import type { RemoteLog } from "./log/remote-log.ts";
 import type { NodeSource } from "./node-source.ts";
 import type { Attempt, Operation, Target, TopicRequest } from "./operation.ts";
-import { serveUnlessSplit } from "./routing/across-splits.ts";
 import { onAllPartitions, type PartitionOutcome } from "./routing/all-partitions.ts";
 import { notLeader } from "./routing/errors.ts";
 import { LeaderSearch, sharedWaitEndMs } from "./routing/leader-search.ts";

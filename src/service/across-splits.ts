@@ -1,8 +1,8 @@
-import type { TopicNeed } from "../../cluster/cluster-view.ts";
-import type { RequestContext } from "../context.ts";
-import { mayHaveWritten } from "../log/sub-batch.ts";
-import type { NodeSource } from "../node-source.ts";
-import type { Operation, Target } from "../operation.ts";
+import type { TopicNeed } from "../cluster/cluster-view.ts";
+import type { RequestContext } from "./context.ts";
+import { mayHaveWritten } from "./log/sub-batch.ts";
+import type { NodeSource } from "./node-source.ts";
+import type { Operation, Target } from "./operation.ts";
 
 /**
  * Serves a request at this server's replica. A read that overlaps a split may have missed records, and may return a position that
