@@ -22,6 +22,11 @@ export interface FileSystem {
    * directory that is, or is in part, on another disk or layer.
    */
   rename(from: string, to: string): Promise<void>;
+  /**
+   * Gives the file `from` the second name `to`. Durable only after {@link syncDir} of the new name's directory. Rejects with
+   * EEXIST when `to` is there. See `lacksHardLinks` for file systems that cannot do it.
+   */
+  link(from: string, to: string): Promise<void>;
   /** Deletes the file `path`; resolves also when it is already gone. */
   remove(path: string): Promise<void>;
   /** Deletes `dir` with all in it; resolves also when it is already gone. */

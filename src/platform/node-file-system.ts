@@ -3,6 +3,7 @@ import {
   fdatasync,
   close as fsClose,
   constants as fsConstants,
+  link as fsLink,
   open as fsOpen,
   read as fsRead,
   rename as fsRename,
@@ -91,6 +92,10 @@ export class NodeFileSystem implements FileSystem {
 
   async rename(from: string, to: string): Promise<void> {
     await patiently(() => call((done) => fsRename(this.#resolve(from), this.#resolve(to), done)));
+  }
+
+  async link(from: string, to: string): Promise<void> {
+    await call((done) => fsLink(this.#resolve(from), this.#resolve(to), naming("link", done)));
   }
 
   async remove(path: string): Promise<void> {

@@ -11,7 +11,8 @@ interface Inode {
   readonly basePath?: string;
   children?: Promise<Map<string, Inode>>;
   content?: Content;
-  isRemoved?: boolean;
+  /** Absent: one. Names that the base gives to one file count as different files. */
+  nameCount?: number;
 }
 
 interface Content {
@@ -85,6 +86,14 @@ export class OverlayFileSystem implements FileSystem {
     source.siblings.delete(source.name);
     unlink(target.siblings, target.name);
     target.siblings.set(target.name, inode);
+  }
+
+  async link(from: string, to: string): Promise<void> {
+    const [inode, { siblings, name }] = [await this.#find(from), await this.#place(to)];
+    if ((await this.#childrenIfDirectory(inode)) !== undefined) throw systemError("EPERM", from);
+    if (siblings.has(name)) throw systemError("EEXIST", to);
+    inode.nameCount = (inode.nameCount ?? 1) + 1;
+    siblings.set(name, inode);
   }
 
   async remove(path: string): Promise<void> {
@@ -249,7 +258,7 @@ class OverlayFile implements File {
 
   async hasName(): Promise<boolean> {
     this.#use();
-    return this.#inode.isRemoved !== true;
+    return this.#inode.nameCount !== 0;
   }
 
   async close(): Promise<void> {
@@ -278,7 +287,7 @@ function* piecesOf(bytes: Uint8Array, position: number) {
 
 function unlink(siblings: Map<string, Inode>, name: string): void {
   const inode = siblings.get(name);
-  if (inode !== undefined) inode.isRemoved = true;
+  if (inode !== undefined) inode.nameCount = (inode.nameCount ?? 1) - 1;
   siblings.delete(name);
 }
 

@@ -62,6 +62,10 @@ export class QuotaFileSystem implements FileSystem {
     return this.#run(posix.dirname(to), "writes", () => this.#base.rename(from, to));
   }
 
+  link(from: string, to: string) {
+    return this.#run(posix.dirname(to), "writes", () => this.#base.link(from, to));
+  }
+
   remove(path: string) {
     return this.#run(posix.dirname(path), "writes", () => this.#base.remove(path));
   }

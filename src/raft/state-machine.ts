@@ -199,6 +199,10 @@ export interface Captured {
   readonly usesTransactions?: boolean;
   /** Set if the state has erased deleted keys. The files do not show how far. */
   readonly erased?: ErasedOffsets;
+  /** True if the partition has been split, or has come from a split. The files do not show which records are foreign. */
+  readonly hasSplit?: boolean;
+  /** Set if the last entry is a split into `count` partitions, and the machine waits for the seed of its children. */
+  readonly seed?: { readonly count: number; onSaved(): void } | undefined;
 }
 
 /** An earlier capture that includes later trims. */
@@ -243,6 +247,8 @@ export interface DurableStateMachine<O, C> extends StateMachine<O, C> {
   readonly canCapture: boolean;
   /** True when its files have changed without an entry, so that a checkpoint is worth while. Absent: they never do. */
   readonly hasNewFiles?: boolean;
+  /** Defined while it waits for a checkpoint with {@link Captured.seed}. It rejects when the machine is closed. */
+  readonly whenSeeded?: Promise<void> | undefined;
   /** See {@link Captured.usesTransactions}. */
   readonly usesTransactions?: boolean;
   /**

@@ -23,9 +23,12 @@ import type { Offset } from "../base/units.ts";
  *       compaction.tmp             keys that compaction spills; unlinked as soon as it is open
  *       overwriting                the frames that are being written over others: see `redo-file.ts`
  *       restoring                  a second copy of the checkpoint while the topic is restored from an archive
+ *       split                      empty; the records must not be used without the checkpoint, which says which are foreign
  *       transactions               empty; the records must not be used without the checkpoint, which has their outcomes
  *     topics/17.deleted/         a topic on its way out
  *     topics/17.kept/            what was there before topic 17 was made; nothing uses it
+ *     topics/17.seed-8/          links to the files of topic 17 at its split into 8 partitions: see `seed.ts`
+ *     topics/17.seed-8.by-52/    the same while replica 52 has not finished it
  *     topics/17.diverged-52/     replica 52 of topic 17, with records that the other replicas have lost
  *       diverged.json              which ones; it is written before the directory is renamed
  *       checkpoint.final           the state after all its records, if transactions have used it
@@ -41,6 +44,7 @@ export const CHECKPOINT_PENDING_NAME = "checkpoint.pending";
 export const RESTORING_NAME = "restoring";
 export const CHECKPOINT_FINAL_NAME = "checkpoint.final";
 export const TRANSACTIONS_NAME = "transactions";
+export const SPLIT_NAME = "split";
 export const DIVERGED_NAME = "diverged.json";
 export const DIFFERENCES_NAME = "differences.json";
 export const COPIED_NAME = "copied.json";
@@ -137,6 +141,28 @@ export function parseDivergedDirName(
   return found === null
     ? undefined
     : { partitionId: Number(found[1]), replicaId: Number(found[2]) };
+}
+
+/** Identifies the directory from which the children of a split partition are made. */
+export interface SeedName {
+  /** Of the parent. */
+  readonly partitionId: number;
+  /** The topic's number of partitions after the split. */
+  readonly count: number;
+  /** The replica that has yet to finish it. Absent when it is complete. */
+  readonly replicaId?: number | undefined;
+}
+
+export function seedDir({ partitionId, count, replicaId }: SeedName): string {
+  const complete = `${topicDir(partitionId)}.seed-${count}`;
+  return replicaId === undefined ? complete : `${complete}.by-${replicaId}`;
+}
+
+export function parseSeedDirName(name: string): SeedName | undefined {
+  const [, partitionId, count, replicaId] = /^(\d+)\.seed-(\d+)(?:\.by-(\d+))?$/.exec(name) ?? [];
+  if (partitionId === undefined) return undefined;
+  const complete = { partitionId: Number(partitionId), count: Number(count) };
+  return replicaId === undefined ? complete : { ...complete, replicaId: Number(replicaId) };
 }
 
 /** What a name in `topics/` stands for. */

@@ -10,9 +10,12 @@ import { OpenSegments } from "./open-segments.ts";
 import type { Patch } from "./patches.ts";
 import { removeRedo, writeRedo } from "./redo-file.ts";
 import { leased, type Segment } from "./segment.ts";
+import { Users } from "./users.ts";
 
 /** Creates, writes, syncs and deletes the files of a log's segments, and syncs their directory. */
 export class LogFiles {
+  /** The calls of {@link repair} and {@link overwrite} that have not ended. */
+  readonly changesInPlace = new Users();
   readonly #fs: FileSystem;
   readonly #dir: string;
   readonly #open: OpenSegments;
@@ -126,14 +129,21 @@ export class LogFiles {
   }
 
   /** Replaces frames of a segment; durable when it resolves. @throws as {@link Segment.repair}; DISK_FULL, DISK_FAILED */
-  async repair(segment: Segment, batch: FrameBatch): Promise<void> {
-    try {
-      await segment.repair(batch);
-    } catch (error) {
-      if (platformCode(error) === undefined) throw error;
-      throw this.#writer.failed(`repair "${segment.store.path}"`, error);
-    }
-    await this.#syncSegments([segment]);
+  repair(segment: Segment, batch: FrameBatch): Promise<void> {
+    return this.#inPlace(async () => {
+      try {
+        await segment.repair(batch);
+      } catch (error) {
+        if (platformCode(error) === undefined) throw error;
+        throw this.#writer.failed(`repair "${segment.store.path}"`, error);
+      }
+      await this.#syncSegments([segment]);
+    });
+  }
+
+  #inPlace(change: () => Promise<void>): Promise<void> {
+    this.changesInPlace.add();
+    return change().finally(() => this.changesInPlace.remove());
   }
 
   /**
@@ -144,7 +154,11 @@ export class LogFiles {
    * @param isKept false when the segment was trimmed
    * @throws DISK_FULL: nothing has changed, unless the log was closed; DISK_FAILED
    */
-  async overwrite(
+  overwrite(segment: Segment, patches: readonly Patch[], isKept: () => boolean): Promise<void> {
+    return this.#inPlace(() => this.#overwrite(segment, patches, isKept));
+  }
+
+  async #overwrite(
     segment: Segment,
     patches: readonly Patch[],
     isKept: () => boolean,

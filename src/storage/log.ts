@@ -556,6 +556,11 @@ export class Log {
     this.compacted = { ...rest, cleanOffset: offset, removedTombstonesEnd };
   }
 
+  /** Resolves when no frame is being written over another. The owner must prevent further such writes. */
+  async whenFramesStay(): Promise<void> {
+    await this.#files.changesInPlace.idle();
+  }
+
   /** Segments whose files only the checkpoint before the next one needs. */
   get replaced(): readonly Segment[] {
     return this.#replacer.replaced;

@@ -256,7 +256,7 @@ class SimDirNode extends SimEntry<DirChange> {
     const result = new SimDirNode();
     done.set(this, result);
     for (const [name, node] of left) {
-      // A move between directories can leave a file in both of them.
+      // A file with several names stays one file. A move between directories can leave both names.
       const found = done.get(node) ?? node.afterPowerCut(survival, random, done);
       done.set(node, found);
       result.addSynced(name, found);
@@ -356,6 +356,15 @@ export class SimTree {
       target.dir.change(new Map([[target.name, node]]));
       source.dir.change(new Map([[source.name, undefined]]));
     }
+  }
+
+  link(from: string, to: string): void {
+    const node = this.#find(split(from), "link");
+    const { dir, name } = this.#place(to, "link");
+    if (node === undefined) throw simError("ENOENT", "link", from);
+    if (node.kind === "dir") throw simError("EPERM", "link", from);
+    if (dir.live.has(name)) throw simError("EEXIST", "link", to);
+    dir.change(new Map([[name, node]]));
   }
 
   remove(path: string): void {

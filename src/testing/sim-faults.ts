@@ -4,6 +4,7 @@ export type SimOperation =
   | "makeDir"
   | "open"
   | "rename"
+  | "link"
   | "remove"
   | "removeDir"
   | "exists"

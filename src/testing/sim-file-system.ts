@@ -202,11 +202,12 @@ export class SimFileSystem implements FileSystem {
     this.#capacityBytes = bytes;
   }
 
-  /** Sizes of all files, also of those that were deleted while they are open. */
+  /** Sizes of all files, also of those that were deleted while they are open. A file with several names counts once. */
   get usedBytes(): number {
+    const nodes = new Set(this.#opened.keys());
+    for (const [, node] of this.#tree.files()) nodes.add(node);
     let total = 0;
-    for (const [, node] of this.#tree.files()) total += node.size;
-    for (const node of this.#deletedAndOpen()) total += node.size;
+    for (const node of nodes) total += node.size;
     return total;
   }
 
@@ -364,6 +365,10 @@ export class SimFileSystem implements FileSystem {
 
   rename(from: string, to: string): Promise<void> {
     return this.#run("rename", from, { apply: () => this.#tree.rename(from, to) });
+  }
+
+  link(from: string, to: string): Promise<void> {
+    return this.#run("link", to, { apply: () => this.#tree.link(from, to) });
   }
 
   remove(path: string): Promise<void> {

@@ -12,6 +12,7 @@ export function readOnly(fs: FileSystem): FileSystem {
       options.mode === "read" ? fs.open(path, options) : refuse(`${options.mode} ${path}`),
     makeDir: (dir) => refuse(`make ${dir}`),
     rename: (from) => refuse(`rename ${from}`),
+    link: (from) => refuse(`link ${from}`),
     remove: (path) => refuse(`remove ${path}`),
     removeDir: (dir) => refuse(`remove ${dir}`),
     syncDir: (dir) => refuse(`sync ${dir}`),

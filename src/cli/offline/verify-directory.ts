@@ -16,6 +16,7 @@ import {
   joinPath,
   parseKeyFileName,
   RESTORING_NAME,
+  SPLIT_NAME,
   TRANSACTIONS_NAME,
   topicDir,
   UNSYNCED_NAME,
@@ -480,10 +481,11 @@ export async function* verifyKeyFiles(
   dir: string,
   topicId: number,
 ): AsyncGenerator<Finding> {
-  for (const name of await fs.list(dir)) {
+  const names = await fs.list(dir);
+  for (const name of names) {
     if (parseKeyFileName(name) === undefined) continue;
     const path = joinPath(dir, name);
-    const what = await faultOf(fs, path, topicId);
+    const what = await faultOf(fs, path, topicId, names.includes(SPLIT_NAME));
     if (what === undefined) continue;
     yield {
       severity: "note",
@@ -493,11 +495,17 @@ export async function* verifyKeyFiles(
   }
 }
 
-async function faultOf(fs: FileSystem, path: string, topicId: number): Promise<string | undefined> {
+async function faultOf(
+  fs: FileSystem,
+  path: string,
+  topicId: number,
+  hasSplit: boolean,
+): Promise<string | undefined> {
   try {
     const file = await SortedRun.open(await fs.open(path, { mode: "read" }), NO_BLOCK_CACHE);
     try {
-      labelOf(file, topicId);
+      // A partition may have the files of its ancestors.
+      labelOf(file, topicId, hasSplit ? Number.POSITIVE_INFINITY : 0);
       await file.check();
     } finally {
       await file.close();

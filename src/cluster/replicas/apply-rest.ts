@@ -21,6 +21,8 @@ export async function applyRest(
     const { index, term, kind, payload } = entry;
     if (kind > ENTRY_KIND_MAX) throw entryUnknown(replicaId, index, kind);
     if (kind !== ENTRY_COMMAND) continue;
+    // The entry of a split may not be committed, and no checkpoint could describe it.
+    if ("seedPause" in machine) machine.seedPause?.end();
     while (!machine.canApply()) await machine.whenCanApply();
     while (!machine.isReadyFor(payload)) await machine.whenReadyFor(payload);
     try {

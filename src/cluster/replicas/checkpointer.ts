@@ -35,6 +35,7 @@ import {
   topicDir,
 } from "../../storage/layout.ts";
 import { endOfFrames } from "../../storage/peer-frames.ts";
+import { beginSeed, finishSeed, markSplit } from "../../storage/seed.ts";
 import type { NodeContext } from "../context.ts";
 import type { CopyRequest } from "../peers/peers.ts";
 import { insist, orDiskFull } from "../waiting.ts";
@@ -124,7 +125,8 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
 
   /** True if applying the journal to the last checkpoint would not restore the state and its files. */
   get hasUnjournalledChanges(): boolean {
-    return this.isUnsaved || this.machine.hasNewFiles === true;
+    const { hasNewFiles = false, whenSeeded } = this.machine;
+    return this.isUnsaved || hasNewFiles || whenSeeded !== undefined;
   }
 
   get isSelfContained(): boolean {
@@ -286,7 +288,9 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
     if (!isSynced) return false;
     await this.#syncJournal(appliedIndex);
     const checkpoint = this.#checkpointOf(captured, appliedIndex, appliedTerm, conf);
+    const { seed } = captured;
     await this.#saveRepeated(captured);
+    if (seed !== undefined) await beginSeed(fs, checkpoint, seed.count);
     const isPart = captured.isPart === true;
     this.#hasSecond ||= isPart;
     // The journal has the entries after either, until its mark.
@@ -298,6 +302,10 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
     this.isUnsaved = false;
     this.#isWarned = false;
     if (this.isStopped) return true;
+    if (seed !== undefined) {
+      await finishSeed(fs, checkpoint, seed.count);
+      seed.onSaved();
+    }
     if (this.#hasCopied) await dropPendingCheckpoint(fs, this.#dir);
     this.#hasCopied = false;
     if (this.#hasSecond && !isPart) {
@@ -312,7 +320,8 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
   }
 
   /** Saves what must be known even if the checkpoint is lost. Call it before that is written. */
-  async #saveRepeated({ usesTransactions, erased }: Captured): Promise<void> {
+  async #saveRepeated({ usesTransactions, erased, hasSplit }: Captured): Promise<void> {
+    if (hasSplit) await markSplit(this.#context.fs, this.#dir);
     if (usesTransactions) await markTransactions(this.#context.fs, this.#dir);
     if (erased !== undefined) await saveErased(this.#context.fs, this.#dir, erased);
   }
@@ -401,6 +410,8 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
   // --- A leader's snapshot ---
 
   async prepare(offered: OfferedSnapshot, signal: AbortSignal): Promise<void> {
+    // An installation would prevent that checkpoint.
+    if (this.machine.whenSeeded !== undefined) await this.machine.whenSeeded;
     this.#isInstalling = true;
     try {
       await this.#turns.run(() => this.#prepare(offered, signal));

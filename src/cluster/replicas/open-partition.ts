@@ -1,6 +1,6 @@
 import { isMalformed } from "../../base/bytes.ts";
-import { hasReason, ProglogError } from "../../base/errors.ts";
-import { generationOf } from "../../base/generations.ts";
+import { hasReason, isFatal, ProglogError } from "../../base/errors.ts";
+import { generationOf, hasSplit } from "../../base/generations.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
 import { toOffset } from "../../base/units.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
@@ -27,6 +27,8 @@ import {
   joinPath,
   keptTopicDir,
   RESTORING_NAME,
+  type SeedName,
+  SPLIT_NAME,
   TOPICS_DIR,
   TRANSACTIONS_NAME,
   topicDir,
@@ -34,6 +36,7 @@ import {
 import { Log } from "../../storage/log.ts";
 import { emptyExtent, type LogExtent, type LogOptions } from "../../storage/log-types.ts";
 import { lastRecordBehind } from "../../storage/recovery.ts";
+import { isSeedUnfinished, linkFromSeed, readSeed, unlinkSegments } from "../../storage/seed.ts";
 import { idBaseOf } from "../../topics/definitions/id-base.ts";
 import { effectiveSettings } from "../../topics/definitions/settings.ts";
 import { NO_CLOCK } from "../../topics/groups/table.ts";
@@ -43,6 +46,7 @@ import { partitionOf } from "../../topics/records/partitioning.ts";
 import { PartitionMachine } from "../../topics/replica/partition-machine.ts";
 import { rebuildExtent } from "../../topics/replica/rebuild.ts";
 import type { UnfinishedCopy } from "../../topics/replica/received-copy.ts";
+import { SeedPause } from "../../topics/replica/seed-pause.ts";
 import {
   decodeEntry,
   type PartitionCommand,
@@ -51,6 +55,7 @@ import {
 import { restoredKeyErasure } from "../../topics/state/erasure-point.ts";
 import { ForgottenState } from "../../topics/state/forgotten.ts";
 import { type CommandOutcome, PartitionState } from "../../topics/state/partition-state.ts";
+import { splitOffsetOf } from "../../topics/state/splits.ts";
 import { removedBelow } from "../../topics/state/tombstone-removal.ts";
 import type { NodeContext } from "../context.ts";
 import { insist } from "../waiting.ts";
@@ -73,6 +78,7 @@ import {
   settleSecond,
   syncDirectory,
 } from "./replica-files.ts";
+import { saveSeed, splitOfChild } from "./seeds.ts";
 
 /** A topic of which this node has a replica, or will have one. */
 export interface LocalEntry extends CatalogueEntry {
@@ -90,20 +96,47 @@ export type PartitionCheckpointer = Checkpointer<CommandOutcome, ProposedCommand
 
 /**
  * Makes the replica of a new topic.
+ * @param seed absent unless it is the child of a split that begins with its parent's files
  * @throws STORE_CORRUPT when an attempt before this one came so far, and its files are damaged since
  */
 export async function createPartition(
   context: NodeContext,
   entry: LocalEntry,
+  seed?: SeedName,
 ): Promise<PartitionCheckpointer> {
   // An attempt before this one may have come so far.
   const isBegun = context.journal.replica(entry.replicaId) !== undefined;
   if (isBegun) return await openPartition(context, entry);
   const isEmpty = await clearDirectory(context, entry);
+  if (seed !== undefined) return await createChild(context, entry, seed);
   const state = firstStateOf(entry).encode();
   await addReplica(context, placeOf(entry), beginningOf(entry), state, !isEmpty);
   const found = { ...nothingApplied(entry), isUnsaved: false };
   return await openFound(context, entry, found, { isNew: true, isEmpty });
+}
+
+/** The child's log continues after the entry of the split, so that the indexes and terms in its frames and its state stay valid. */
+async function createChild(
+  context: NodeContext,
+  entry: LocalEntry,
+  seed: SeedName,
+): Promise<PartitionCheckpointer> {
+  const { fs, journal } = context;
+  const checkpoint = await readSeed(fs, seed);
+  const found = { ...atCheckpoint(entry, checkpoint), conf: firstMembersOf(entry).conf };
+  found.state.becomeChild(partitionOf(entry)?.index ?? 0);
+  const { startOffset, nextOffset, extent } = checkpoint;
+  try {
+    await linkFromSeed(fs, seed, topicDir(entry.id));
+    const inherited = { startOffset, nextOffset, extent };
+    await addReplica(context, placeOf(entry), found, found.state.encode(), true, inherited);
+  } catch (error) {
+    // The links would outlive the topic if it were deleted before the next attempt.
+    if (!isFatal(error) && journal.replica(entry.replicaId) === undefined)
+      await removeDirectory(fs, entry.id);
+    throw error;
+  }
+  return await openFound(context, entry, found, { isNew: true });
 }
 
 /**
@@ -119,11 +152,12 @@ async function clearDirectory(context: NodeContext, entry: LocalEntry): Promise<
   const checkpoint = await readCheckpoint(fs, dir);
   const isOurs = typeof checkpoint === "object" && checkpoint.partitionId === entry.id;
   const owner = isOurs ? checkpoint.replicaId : entry.replicaId;
-  if (owner !== entry.replicaId && journal.replica(owner) === undefined) {
+  const names = await fs.list(dir);
+  const isReplaced = owner !== entry.replicaId && journal.replica(owner) === undefined;
+  if (isReplaced || (names.includes(SPLIT_NAME) && isUnfinishedChild(entry, checkpoint))) {
     await removeDirectory(fs, entry.id);
     return true;
   }
-  const names = await fs.list(dir);
   const isUsed =
     (typeof checkpoint === "object" && checkpoint.appliedIndex > FIRST_INDEX) ||
     names.some((name) => name.endsWith(".log"));
@@ -141,6 +175,14 @@ async function clearDirectory(context: NodeContext, entry: LocalEntry): Promise<
     },
   );
   return true;
+}
+
+/** Whether a directory with this checkpoint has no more than a seed has given it. */
+function isUnfinishedChild(entry: LocalEntry, checkpoint: Checkpoint | undefined | "damaged") {
+  if (splitOfChild(entry) === undefined || checkpoint === "damaged") return false;
+  if (checkpoint === undefined) return true;
+  if (checkpoint.replicaId !== entry.replicaId) return false;
+  return atCheckpoint(entry, checkpoint).state.lineage?.raftIndex === checkpoint.appliedIndex;
 }
 
 /**
@@ -223,9 +265,13 @@ function nothingApplied(entry: LocalEntry): FoundPartition {
   return { state, extent: { segments: [] }, ...beginningOf(entry), isUnsaved: true };
 }
 
-/** The first state of the replica here: that of a new topic, or an empty one when the replica was added later. */
-function beginningOf({ initial, replicaId }: LocalEntry): ReplicaBeginning {
-  if (!initial.some((place) => place.replicaId === replicaId)) return KNOWS_NOTHING;
+/** The first state of the replica here: that of a new topic, or an empty one when the replica was added later or lacks its seed. */
+function beginningOf(entry: LocalEntry): ReplicaBeginning {
+  const isInitial = entry.initial.some((place) => place.replicaId === entry.replicaId);
+  return isInitial && splitOfChild(entry) === undefined ? firstMembersOf(entry) : KNOWS_NOTHING;
+}
+
+function firstMembersOf({ initial }: LocalEntry): ReplicaBeginning {
   const idsOf = (role: ReplicaRole) =>
     initial.filter((place) => place.role === role).map((place) => place.replicaId);
   return fromTheStart(idsOf("voter"), idsOf("learner"));
@@ -278,6 +324,7 @@ async function openFound(
     onFailure: (error: unknown) => listener.failed(error, entry.id),
     check: checkFrame,
   };
+  const unfinishedSeed = isNew ? undefined : await unfinishedSeedOf(fs, entry, found);
   const { log, unfinishedCopy } = isEmpty
     ? { log: Log.begin(options), unfinishedCopy: undefined }
     : await openLog(options, found, copied);
@@ -296,6 +343,7 @@ async function openFound(
   // The copied records are gone; but until the next checkpoint a power cut may bring them back.
   const nothing = { partitionId, snapshotIndex: 0, extent: emptyExtent(toOffset(0)) };
   const onCutOff = () => insist(partition, context, () => keepCopied(fs, dir, nothing));
+  const seedPause = new SeedPause(() => void saveSeed(context, partition, seedPause));
   const keyFiles = new KeyFiles({
     fs,
     topic: entry,
@@ -304,6 +352,8 @@ async function openFound(
     logger,
     fileRecords: settings.keyFileRecords,
     spareBytes: 2 * settings.journalFileBytes,
+    inheritedEnd: () => splitOffsetOf(state.lineage),
+    whenSeeded: () => seedPause.ended,
   });
   const machine = new PartitionMachine({
     name,
@@ -312,6 +362,7 @@ async function openFound(
     state,
     recent,
     keyFiles,
+    seedPause,
     onKeysErased: () => listener.keysErased(),
     onFirstKeyRead: () => listener.readByKey(partitionId),
     backlogMemory: context.backlogMemory,
@@ -340,8 +391,23 @@ async function openFound(
     // A new one has acknowledged nothing.
     mayHaveLost: !isNew && context.unsynced.mayHaveLost,
   });
+  if (unfinishedSeed !== undefined) seedPause.begin(unfinishedSeed.count);
   void repair.repairQuarantined();
   return partition;
+}
+
+/** The seed that the replica was making when it stopped. The state alone does not tell, because the cleaner needs no entry to go on. */
+async function unfinishedSeedOf(
+  fs: FileSystem,
+  entry: LocalEntry,
+  { state: { lineage }, appliedIndex }: FoundPartition,
+): Promise<SeedName | undefined> {
+  const split = lineage?.raftIndex === appliedIndex ? lineage.splits.at(-1) : undefined;
+  if (split === undefined) return undefined;
+  // A process that was killed may have got no further than renaming it.
+  await syncDirectory(fs, TOPICS_DIR);
+  const seed = { ...placeOf(entry), count: split.count };
+  return (await isSeedUnfinished(fs, seed)) ? seed : undefined;
 }
 
 /** Finds the records that an offline repair has quarantined, and gives them up if the topic has no other replica. */
@@ -474,8 +540,11 @@ async function withoutCheckpoint(context: NodeContext, entry: LocalEntry): Promi
   const { replicaId, settings } = entry;
   const dir = topicDir(entry.id);
   const file = joinPath(dir, CHECKPOINT_NAME);
+  const isMarkedSplit = await fs.exists(joinPath(dir, SPLIT_NAME));
   if (isAllJournalled(context, entry)) {
     if (await hasErased(context, entry)) throw transactionsLost(entry);
+    // Opening would truncate the first segment, which other partitions may share.
+    if (isMarkedSplit) await unlinkSegments(fs, dir);
     // As a power cut leaves a new topic, and a few more are no reason to warn.
     const fields = { topic: entry.name, dir };
     logger.info("A topic has no checkpoint; recovering it entirely from the journal", fields);
@@ -486,6 +555,11 @@ async function withoutCheckpoint(context: NodeContext, entry: LocalEntry): Promi
   if (!isAlone(entry)) {
     throw damaged(entry, `"${file}" is lost, and it held the membership of the topic's replicas`);
   }
+  if (isMarkedSplit || hasSplit(entry.generations))
+    throw damaged(
+      entry,
+      `"${file}" is lost, and it said which records a split has left here. ${REMEDY}`,
+    );
   if (isServerTopic(entry.name) || (await fs.exists(joinPath(dir, TRANSACTIONS_NAME))))
     throw transactionsLost(entry);
   const erased = await readErased(fs, dir);

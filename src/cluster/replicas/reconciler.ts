@@ -31,6 +31,7 @@ import {
   type PartitionCheckpointer,
 } from "./open-partition.ts";
 import { removeReplica } from "./replica-files.ts";
+import { Seeds } from "./seeds.ts";
 
 const RETRY_MS = 1_000;
 
@@ -45,6 +46,9 @@ const OPENING_MAX = 16;
  * nodes make their replicas meanwhile.
  */
 const FIRST_ELECTIONS_MS = [0, 50, 150, 400];
+
+/** The same for the child of a split, for which appends are waiting. */
+const CHILD_ELECTIONS_MS = Array.from({ length: 50 }, (_, at) => 20 * at);
 
 /** A replica that is out of service. It is not open, and its files and journal entries are kept. */
 export interface DamagedReplica {
@@ -95,10 +99,13 @@ function delayHostOf(
  */
 export class Reconciler {
   readonly diverged: DivergedReplicas;
+  readonly seeds: Seeds;
   readonly #context: NodeContext;
   readonly #expiryHosts: ExpiryHosts;
   readonly #catalogue: CatalogueClient;
   readonly #memory: ReplicaMemory;
+  /** The children of splits whose parent here has not come so far. */
+  readonly #unborn = new Set<number>();
   readonly #open = new Map<number, LocalReplica>();
   readonly #damaged = new Map<number, DamagedReplica>();
   /** Topics whose replica could not be created or deleted yet because of the disk. */
@@ -119,6 +126,7 @@ export class Reconciler {
     this.#context = context;
     this.#expiryHosts = new ExpiryHosts(context);
     this.#catalogue = catalogue;
+    this.seeds = new Seeds(context, catalogue.state, this);
     this.diverged = new DivergedReplicas(context);
   }
 
@@ -315,17 +323,20 @@ export class Reconciler {
    */
   async reconcile(partitionIds: Iterable<number>): Promise<void> {
     const { state } = this.#catalogue;
-    const due = [...partitionIds].filter((partitionId) => {
+    const changed = new Set([...partitionIds, ...this.#unborn]);
+    this.#unborn.clear();
+    const due = [...changed].filter((partitionId) => {
       const entry = state.byId(partitionId);
       const wanted = entry && placeOn(entry, this.#context.server.nodeId)?.replicaId;
       return wanted !== this.#replicaHere(partitionId);
     });
     await forEachOf(due, OPENING_MAX, (partitionId) => this.settle(partitionId).catch(() => {}));
+    if (!this.#isClosing) this.#track(this.seeds.sweep());
   }
 
   /**
    * Creates or deletes the topic's replica as the catalogue says. Rejects when that is not possible now; after
-   * DISK_FULL it is repeated.
+   * DISK_FULL it is repeated. The child of a split is created later if it must wait for its parent.
    */
   settle(partitionId: number): Promise<void> {
     return this.#turnsOf(partitionId).run(() => this.#reconcile(partitionId));
@@ -363,10 +374,12 @@ export class Reconciler {
     }
     this.#changing.set(entry.id, entry.replicaId);
     try {
-      const checkpointer = await createPartition(this.#context, entry);
+      const seed = await this.seeds.find(entry);
+      if (seed === "later") return void this.#unborn.add(entry.id);
+      const checkpointer = await createPartition(this.#context, entry, seed);
       await this.#recoverOrClose(checkpointer);
       this.#adopt(entry, checkpointer);
-      if (this.#leadsFirst(entry)) this.#elect(checkpointer);
+      if (this.#leadsFirst(entry)) this.#elect(checkpointer, seed !== undefined);
     } finally {
       this.#changing.delete(entry.id);
     }
@@ -389,14 +402,16 @@ export class Reconciler {
    * Lets the first leader of a new topic campaign at once instead of after an election time-out, and again shortly
    * afterwards: the others can vote only when they have created their replicas.
    */
-  #elect({ partitionId, raft }: PartitionCheckpointer): void {
+  #elect({ partitionId, raft }: PartitionCheckpointer, isChild: boolean): void {
     if (raft.leaderReplicaId !== undefined) return;
     const { appliedTerm } = raft;
-    const cancels = FIRST_ELECTIONS_MS.map((delayMs) =>
+    const cancels = (isChild ? CHILD_ELECTIONS_MS : FIRST_ELECTIONS_MS).map((delayMs) =>
       this.#context.clock.schedule(delayMs, () => {
         // During a transfer, the first leader knows no leader again, and must not compete with its successor.
         const hadLeader = raft.leaderReplicaId !== undefined || raft.appliedTerm > appliedTerm;
-        if (!hadLeader) raft.campaign();
+        // So frequent a campaign would interrupt an election whose votes are being synced.
+        const isVoting = isChild && raft.term > appliedTerm;
+        if (!hadLeader && !isVoting) raft.campaign();
       }),
     );
     this.#elections.set(partitionId, () => {
@@ -591,6 +606,7 @@ export class Reconciler {
       idTableSize: this.#context.settings.idTableSize,
     });
     this.#open.set(entry.id, { ...replica, handle });
+    this.seeds.follow(checkpointer);
     this.noteGrowth([entry.id]);
     // Calls that wait for the topic continue now.
     this.#context.listener.partitionChanged(entry.id);

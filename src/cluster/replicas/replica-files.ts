@@ -70,6 +70,7 @@ export const KNOWS_NOTHING: ReplicaBeginning = {
  * this order, so that only a power cut leaves one that the journal knows without a checkpoint.
  *
  * @param state of the machine before its first entry
+ * @param inherited the records that the directory has from a split
  * @param isDirectorySynced false when the directory may get lost in a power cut, since its content is known without it. The
  *   journal keeps all of the replica until the next checkpoint, before which `Log.sync` syncs the directory's name. So a
  *   new replica needs no sync of its own
@@ -81,6 +82,7 @@ export async function addReplica(
   { appliedIndex, appliedTerm, conf }: ReplicaBeginning,
   state: Uint8Array,
   isDirectorySynced: boolean,
+  inherited?: Pick<Checkpoint, "startOffset" | "nextOffset" | "extent">,
 ): Promise<void> {
   const dir = topicDir(partitionId);
   await namingPlatformErrors(`create the directory "${dir}"`, () => fs.makeDir(dir));
@@ -93,6 +95,7 @@ export async function addReplica(
     startOffset: 0,
     nextOffset: 0,
     extent: { segments: [] },
+    ...inherited,
     state,
   };
   if (isDirectorySynced) {

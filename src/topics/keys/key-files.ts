@@ -67,6 +67,10 @@ export interface KeyFilesOptions {
   readonly fileRecords?: number | undefined;
   /** Disk space that key files leave free for appends. */
   readonly spareBytes?: number;
+  /** See `labelOf`. */
+  readonly inheritedEnd?: () => number;
+  /** New files wait for it. They may lack keys that are foreign now, so they must not become a part of a seed. */
+  readonly whenSeeded?: () => Promise<void> | undefined;
 }
 
 /** What is known of a file without opening it. */
@@ -248,6 +252,11 @@ export class KeyFiles {
     return this.#options.topic.id;
   }
 
+  /** @throws DamagedRunError */
+  labelOf(run: SortedRun): KeyLabel {
+    return labelOf(run, this.topicId, this.#options.inheritedEnd?.() ?? 0);
+  }
+
   /** How many records a file covers. */
   recordsOf(level: number): number {
     return this.#fileRecords * elementAt(LEVEL_SIZES, level);
@@ -338,7 +347,7 @@ export class KeyFiles {
       const bytes = isSaved ? await fs.open(path, { mode: "read" }) : bytesInMemory(unsaved);
       const opened = await SortedRun.open(bytes, this.memory.blocks);
       try {
-        const label = labelOf(opened, this.topicId);
+        const label = this.labelOf(opened);
         if (label.first === first && label.end === end) return opened;
         throw new DamagedRunError("it indexes different records");
       } catch (error) {
@@ -684,6 +693,8 @@ export class KeyFiles {
     } finally {
       await file.close();
     }
+    const seeded = this.#options.whenSeeded?.();
+    if (seeded !== undefined) await seeded;
     const rename = () => fs.rename(temporary, joinPath(dir, name));
     const outdated = this.#namesakeOf(stored);
     await (outdated === undefined ? rename() : outdated.whileClosed(rename));

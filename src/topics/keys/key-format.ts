@@ -86,11 +86,15 @@ export function writerOf(label: KeyLabel, walked?: WalkedDeadlines): RunWriter {
   return new RunWriter(label.first, writer.finish());
 }
 
-/** @throws DamagedRunError */
-export function labelOf(run: SortedRun, topicId: number): KeyLabel {
+/**
+ * @param inheritedEnd a file that ends by this offset may be that of a partition from which this one was split
+ * @throws DamagedRunError
+ */
+export function labelOf(run: SortedRun, topicId: number, inheritedEnd: number): KeyLabel {
   const reader = new ByteReader(run.label);
   const label = { ...LABEL.read(reader), ...(reader.remaining > 0 && RENEWAL.read(reader)) };
-  if (label.topicId !== topicId) throw new DamagedRunError("it belongs to another topic");
+  if (label.topicId !== topicId && label.end > inheritedEnd)
+    throw new DamagedRunError("it belongs to another topic");
   return label;
 }
 

@@ -22,7 +22,7 @@ import type { ExactRanges } from "../transactions/ranges.ts";
 import { DeadEntries, isOld } from "./dead-entries.ts";
 import { KeyBuffer } from "./key-buffer.ts";
 import { type Extent, factsOf, type KeyFiles, type StoredKeyFile } from "./key-files.ts";
-import { type AddRecord, labelOf, writerOf } from "./key-format.ts";
+import { type AddRecord, writerOf } from "./key-format.ts";
 import type {
   KeyMatches,
   KeyQuery,
@@ -509,7 +509,7 @@ export class KeyIndex implements Parts {
   /** Compares a file that was found on the disk with the log. @returns false if it was dropped */
   #check(file: StoredKeyFile): Promise<boolean> {
     return this.#files.inspect(file, async (run) => {
-      const label = labelOf(run, this.#files.topicId);
+      const label = this.#files.labelOf(run);
       if (file.isPartial && file.end > this.#state.nextOffset)
         throw new ObsoleteRunError("its records have not been applied again");
       if (!(await ifSound(fitsLog(this.#options, label))))

@@ -87,6 +87,7 @@ import { BacklogMemory } from "./backlog-memory.ts";
 import { PartitionChanges } from "./changes.ts";
 import { COMPARED_OFFSETS_MAX, compareHistories, type History } from "./history.ts";
 import { ReceivedCopy, type UnfinishedCopy } from "./received-copy.ts";
+import type { SeedPause } from "./seed-pause.ts";
 import { ServedCopies } from "./served-copies.ts";
 
 /**
@@ -108,6 +109,8 @@ interface ReplicaOptions extends StoredPartition {
   /** Values of the settings that the topic does not have itself. */
   readonly defaults: EffectiveSettings;
   readonly keyFiles: KeyFiles;
+  /** Without it, a split leaves no seed. */
+  readonly seedPause?: SeedPause;
   /** Called at the first search of the key index. */
   readonly onFirstKeyRead?: () => void;
   /** Called while an entry is applied that begins an erasure of keys. */
@@ -190,6 +193,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   readonly fingerprints: Fingerprints;
   readonly sizes: SizeMeter;
   readonly backlogMemory: BacklogMemory;
+  readonly seedPause: SeedPause | undefined;
   readonly #options: ReplicaOptions;
   /** Invariant: an entry is applied only while the log ends at `state.nextOffset`. Only a copy takes it further. */
   readonly #log: Log;
@@ -213,6 +217,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.#log = log;
     this.state = state;
     this.#recent = recent;
+    this.seedPause = options.seedPause;
     this.#received = new ReceivedCopy(log, options.unfinishedCopy, options.onCutOff);
     this.erased = new ErasedFilter(log, state, this);
     this.foreign = new ForeignFilter(log, state);
@@ -340,7 +345,11 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   }
 
   get isDiskFull(): boolean {
-    return this.#log.isDiskFull;
+    return this.#log.isDiskFull || this.seedPause?.isDiskFull === true;
+  }
+
+  get whenSeeded(): Promise<void> | undefined {
+    return this.seedPause?.ended;
   }
 
   encode(
@@ -542,16 +551,19 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       this.effectiveSettings = this.#configure();
       // A restart from an older checkpoint would delete the index again.
       if (this.keys.followState()) this.#options.onCheckpointDue();
+    } else if (outcome.kind === "split") {
+      if (!outcome.isRepeated) this.seedPause?.begin(this.state.settings.partitions ?? 1);
     } else if (outcome.kind === "index-keys") {
       this.keys.followState();
     }
   }
 
   canApply(): boolean {
-    return !this.#received.isUnfinished && this.#log.hasRoom();
+    return this.mayReplaceFiles && this.#log.hasRoom();
   }
 
   async whenCanApply(): Promise<void> {
+    if (this.whenSeeded !== undefined) await this.whenSeeded;
     await this.#cutOffCopy();
     await this.#log.whenRoom();
   }
@@ -576,13 +588,14 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     return this.#log.bytesFrom(toOffset(offset));
   }
 
-  /** An unfinished copy counts here too, because {@link canApply} is not asked for entries that this replica has proposed. */
+  /** An unfinished copy or seed counts here too, because {@link canApply} is not asked for entries that this replica has proposed. */
   isReadyFor(payload: Uint8Array): boolean {
-    if (this.#received.isUnfinished) return false;
+    if (!this.mayReplaceFiles) return false;
     return !mayNeedKeys(payload) || this.#unknownSince(payload) === undefined;
   }
 
   async whenReadyFor(payload: Uint8Array): Promise<void> {
+    if (this.whenSeeded !== undefined) await this.whenSeeded;
     await this.#cutOffCopy();
     const since = this.#unknownSince(payload);
     if (since !== undefined) await this.conflicts.read(since);
@@ -639,13 +652,14 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
 
   capture(): Captured {
     const { startOffset, nextOffset } = this.state;
-    // So that a topic without records needs no file.
-    if (startOffset === nextOffset) this.#log.roll();
+    const seed = this.seedPause?.seed;
+    // A topic without records needs no file, and the files of a seed must get no more appends.
+    if (startOffset === nextOffset || seed !== undefined) this.#log.roll();
     const extent = extentFrom(this.#log.extent(), toOffset(startOffset));
     this.#captured = { replaced: this.#log.replaced, compacted: this.#log.compacted };
     const [state, isPart] = [this.state.encode(), this.state.isRestoring];
     this.stateBytes = state.length;
-    return { startOffset, nextOffset, extent, state, isPart, ...repeatedOf(this.state) };
+    return { startOffset, nextOffset, extent, state, isPart, seed, ...repeatedOf(this.state) };
   }
 
   get usesTransactions(): boolean {
@@ -725,9 +739,9 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     return this.#log.quarantine;
   }
 
-  /** False while a copy is unfinished, whose notes on disk and in memory describe the present files. */
+  /** False while a copy is unfinished, whose notes describe the present files, or while a seed needs them as they are. */
   get mayReplaceFiles(): boolean {
-    return !this.#received.isUnfinished;
+    return !this.#received.isUnfinished && this.whenSeeded === undefined;
   }
 
   get canCapture(): boolean {
@@ -835,6 +849,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   }
 
   async sync(): Promise<void> {
+    if (this.whenSeeded !== undefined) await this.#log.whenFramesStay();
     await this.#log.sync();
   }
 
@@ -853,6 +868,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
 
   async close({ discard = false }: { readonly discard?: boolean } = {}): Promise<void> {
     this.#recent.clear();
+    this.seedPause?.close();
     this.#options.repair?.close();
     await Promise.all(this.indexes.map((index) => index.close()));
     await this.#log.close({ discardPending: discard });
@@ -946,5 +962,6 @@ function repeatedOf(state: PartitionState) {
     compactedTo: compaction.endOffset,
     ...(tombstonesBefore > 0 && { tombstonesBefore }),
   };
-  return { usesTransactions, ...(keyErasure.endOffset > 0 && { erased }) };
+  const hasSplit = state.lineage !== undefined;
+  return { usesTransactions, hasSplit, ...(keyErasure.endOffset > 0 && { erased }) };
 }

@@ -86,6 +86,7 @@ function lazyDisk(fs: FileSystem): FileSystem {
     list: (dir) => fs.list(dir),
     makeDir: (dir) => fs.makeDir(dir),
     rename: (from, to) => fs.rename(from, to),
+    link: (from, to) => fs.link(from, to),
     remove: (path) => fs.remove(path),
     removeDir: (dir) => fs.removeDir(dir),
     exists: (path) => fs.exists(path),

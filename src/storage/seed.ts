@@ -1,0 +1,195 @@
+/*
+ * A *seed* is a directory with a partition's checkpoint at the entry of a split, and hard links to the files that belong to it
+ * (ADR 109). The children on this server are linked from it. It lies beside the parent's directory, so it outlasts the parent's
+ * removal.
+ *
+ * 1. `beginSeed` creates it under a name that includes the replica's ID. That directory tells a start that the seed is due.
+ * 2. The checkpoint is written. Only now may a file get a second name, because a start truncates files to the checkpoint.
+ * 3. `finishSeed` links the files, and renames the directory.
+ */
+
+import { ifThere, platformCode } from "../base/errors.ts";
+import { forEachOf } from "../base/for-each.ts";
+import { MIB, toOffset, toPosition } from "../base/units.ts";
+import type { FileSystem } from "../platform/file-system.ts";
+import { lacksHardLinks } from "../platform/platform-errors.ts";
+import { type Checkpoint, readCheckpoint } from "./checkpoint.ts";
+import { namingPlatformErrors, storeCorrupt } from "./errors.ts";
+import {
+  CHECKPOINT_NAME,
+  COPIED_NAME,
+  ERASED_NAME,
+  indexName,
+  joinPath,
+  parseKeyFileName,
+  parseSegmentFileName,
+  type SeedName,
+  SPLIT_NAME,
+  seedDir,
+  storeName,
+  TOPICS_DIR,
+  TRANSACTIONS_NAME,
+  topicDir,
+} from "./layout.ts";
+
+const LINKS_SIDE_BY_SIDE = 8;
+
+/** These are replaced as a whole, and hold for the children too. */
+const SHARED_NAMES = [CHECKPOINT_NAME, COPIED_NAME, ERASED_NAME, TRANSACTIONS_NAME];
+
+/** Leaves evidence of a split that outlasts the loss of the next checkpoint; durable on return. @throws DISK_FULL, DISK_FAILED */
+export async function markSplit(fs: FileSystem, dir: string): Promise<void> {
+  const path = joinPath(dir, SPLIT_NAME);
+  await namingPlatformErrors(`write "${path}"`, async () => {
+    if (await fs.exists(path)) return;
+    await (await fs.open(path, { mode: "create" })).close();
+    await fs.syncDir(dir);
+  });
+}
+
+/** Call it before `checkpoint` is written. @throws DISK_FULL, DISK_FAILED */
+export async function beginSeed(
+  fs: FileSystem,
+  { partitionId, replicaId }: Checkpoint,
+  count: number,
+): Promise<void> {
+  const dir = seedDir({ partitionId, replicaId, count });
+  await namingPlatformErrors(`create the directory "${dir}"`, async () => {
+    await fs.makeDir(dir);
+    await fs.syncDir(TOPICS_DIR);
+  });
+}
+
+export function isSeedUnfinished(fs: FileSystem, seed: SeedName): Promise<boolean> {
+  const dir = seedDir(seed);
+  return namingPlatformErrors(`access "${dir}"`, () => fs.exists(dir));
+}
+
+/**
+ * Call it when `checkpoint` is durable, and before another is written. The seed is durable on return.
+ * @throws DISK_FULL, DISK_FAILED. It may be repeated after {@link beginSeed}
+ */
+export async function finishSeed(
+  fs: FileSystem,
+  checkpoint: Checkpoint,
+  count: number,
+): Promise<void> {
+  const { partitionId, replicaId } = checkpoint;
+  const from = topicDir(partitionId);
+  const unfinished = seedDir({ partitionId, replicaId, count });
+  const complete = seedDir({ partitionId, count });
+  await namingPlatformErrors(`link the files of "${from}" for a split`, async () => {
+    // An earlier replica, or one that has lost its checkpoint since, has made an equal seed.
+    if (await fs.exists(complete)) await fs.removeDir(unfinished);
+    else {
+      for (const name of await fs.list(unfinished)) await fs.remove(joinPath(unfinished, name));
+      await linkAll(fs, from, unfinished, (await fs.list(from)).filter(isInherited(checkpoint)));
+      await fs.syncDir(unfinished);
+      await fs.rename(unfinished, complete);
+    }
+    await fs.syncDir(TOPICS_DIR);
+  });
+}
+
+/** Selects the files that get no more appends. The names of a segment's quarantine begin with that of its store. */
+function isInherited({ extent }: Checkpoint): (name: string) => boolean {
+  const closed = extent.segments.filter(({ records }) => records > 0);
+  const names = new Set([
+    ...SHARED_NAMES,
+    ...closed.flatMap(({ base, generation }) =>
+      [storeName, indexName].map((nameOf) => nameOf(toOffset(base), generation)),
+    ),
+  ]);
+  return (name) =>
+    names.has(name.replace(/(?<=\.log)\..+/, "")) || parseKeyFileName(name) !== undefined;
+}
+
+/** @throws STORE_CORRUPT, DISK_FAILED */
+export async function readSeed(fs: FileSystem, seed: SeedName): Promise<Checkpoint> {
+  const dir = seedDir(seed);
+  const checkpoint = await readCheckpoint(fs, dir);
+  if (typeof checkpoint === "object" && checkpoint.partitionId === seed.partitionId)
+    return checkpoint;
+  const file = joinPath(dir, CHECKPOINT_NAME);
+  throw storeCorrupt(`Cannot create a new partition: "${file}" is missing or corrupt`, { file });
+}
+
+/**
+ * Fills the directory of a child, except for its checkpoint. The links are durable with that.
+ * @throws DISK_FULL, DISK_FAILED
+ */
+export async function linkFromSeed(fs: FileSystem, seed: SeedName, dir: string): Promise<void> {
+  const from = seedDir(seed);
+  await namingPlatformErrors(`link the files of "${from}" into "${dir}"`, async () => {
+    await fs.makeDir(dir);
+    await markSplit(fs, dir);
+    const names = (await fs.list(from)).filter((name) => name !== CHECKPOINT_NAME);
+    await linkAll(fs, from, dir, names);
+  });
+}
+
+/** Deletes all segments without changing their content, which other partitions may share. @throws DISK_FAILED */
+export async function unlinkSegments(fs: FileSystem, dir: string): Promise<void> {
+  await namingPlatformErrors(`delete the segments in "${dir}"`, async () => {
+    for (const name of await fs.list(dir))
+      if (parseSegmentFileName(name) !== undefined) await fs.remove(joinPath(dir, name));
+    await fs.syncDir(dir);
+  });
+}
+
+/** Whether the data directory supports hard links. Without them, a split copies the records while appends wait. */
+export async function hasHardLinks(fs: FileSystem): Promise<boolean> {
+  const path = joinPath(topicDir(0), CHECKPOINT_NAME);
+  const probe = joinPath(TOPICS_DIR, "link.tmp");
+  return await namingPlatformErrors(`link "${path}"`, async () => {
+    try {
+      await fs.link(path, probe);
+    } catch (error) {
+      if (cannotLink(error)) return false;
+      // Another check, or one that was interrupted, has succeeded.
+      if (platformCode(error) !== "EEXIST") throw error;
+    }
+    await fs.remove(probe);
+    return true;
+  });
+}
+
+/** A key file may be merged into another at any time, and is then made again. */
+async function linkAll(fs: FileSystem, from: string, to: string, names: readonly string[]) {
+  await forEachOf(names, LINKS_SIDE_BY_SIDE, (name) => {
+    const linking = linkOrCopy(fs, joinPath(from, name), joinPath(to, name));
+    return parseKeyFileName(name) === undefined ? linking : ifThere(linking);
+  });
+}
+
+/** The other name may be on another mount, and NTFS allows only 1,023 links. */
+function cannotLink(error: unknown): boolean {
+  const code = platformCode(error);
+  return lacksHardLinks(error) || code === "EXDEV" || code === "EMLINK";
+}
+
+/** A split that has begun cannot be refused any more. */
+async function linkOrCopy(fs: FileSystem, from: string, to: string): Promise<void> {
+  try {
+    return await fs.link(from, to);
+  } catch (error) {
+    if (!cannotLink(error)) throw error;
+  }
+  const source = await fs.open(from, { mode: "read" });
+  try {
+    const target = await fs.open(to, { mode: "create-new" });
+    try {
+      const size = await source.size();
+      const piece = new Uint8Array(Math.min(size, MIB));
+      for (let at = 0; at < size; at += piece.length) {
+        const count = await source.read(piece, toPosition(at));
+        await target.write([piece.subarray(0, count)], toPosition(at));
+      }
+      await target.sync();
+    } finally {
+      await target.close();
+    }
+  } finally {
+    await source.close();
+  }
+}
