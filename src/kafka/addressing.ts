@@ -67,6 +67,10 @@ export function resolvePartition(
 ): Required<Pick<TopicRequest, "topic" | "topicId">> {
   const found = resolveTopic(call, reference);
   const { id: topicId, partitionCount } = found;
+  // A caller without a grant must not learn of a split.
+  const { caller } = call.access;
+  if (caller === undefined || mayKnow(caller, found.name))
+    call.session.layouts.note(topicId, partitionCount);
   if (index === 0 && partitionCount === 1) return { topic: found.name, topicId };
   if (index >= 0 && index < partitionCount)
     return {

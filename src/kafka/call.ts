@@ -15,6 +15,7 @@ import { BorrowedBuffers } from "./borrowed-buffers.ts";
 import { type ErrorCodes, type ErrorFields, errorFields } from "./errors.ts";
 import type { FetchOrder } from "./fetch/order.ts";
 import type { FetchSession } from "./fetch/session.ts";
+import type { KnownLayouts } from "./known-layouts.ts";
 import type { Codecs } from "./records/stored-batches.ts";
 import type { ShareSession } from "./shares/share-session.ts";
 import type { KafkaSocket } from "./socket.ts";
@@ -41,6 +42,7 @@ export interface Session {
   sasl: { readonly mechanism: string; readonly isBare: boolean } | undefined;
   readonly fetchOrder: FetchOrder;
   readonly fetches: FetchSession;
+  readonly layouts: KnownLayouts;
   shares: ShareSession | undefined;
   /** Counts the memory of this state again, and closes the connection if there is no room for it. */
   countMemory(): void;

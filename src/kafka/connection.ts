@@ -18,6 +18,7 @@ import { KafkaCall, type KafkaContext, type Session, UNPACED_BYTES_MAX } from ".
 import { isDenial, isUnauthenticated } from "./errors.ts";
 import { FetchOrder } from "./fetch/order.ts";
 import { FetchSession } from "./fetch/session.ts";
+import { KnownLayouts } from "./known-layouts.ts";
 import { KafkaOrigin } from "./origin.ts";
 import { RequestBody } from "./request-body.ts";
 import { type AcceptedSocket, SocketInput, writeParts } from "./socket.ts";
@@ -66,6 +67,7 @@ export class KafkaConnection implements Session {
   sasl: Session["sasl"];
   readonly fetchOrder = new FetchOrder();
   readonly fetches: FetchSession;
+  readonly layouts = new KnownLayouts();
   shares: Session["shares"];
   codecs: Session["codecs"];
   readonly ending = new AbortSource();
@@ -143,6 +145,13 @@ export class KafkaConnection implements Session {
     this.#isFinishing = true;
     this.ending.abort(new ProglogError("CANCELED", "The server is closing the connection"));
     if (this.#current?.hasEffects !== true) this.#input.end(true);
+  }
+
+  /** Makes the client read the metadata again. A share session would lose its records, and its group assigns new partitions itself. */
+  finishIfSplit(): void {
+    const { kafka } = this.#host.service;
+    if (this.shares === undefined && this.layouts.hasSplitTopic((id) => kafka.findTopic(id)))
+      this.finish();
   }
 
   logDelay(error: ProglogError): void {
@@ -335,9 +344,9 @@ export class KafkaConnection implements Session {
 
   countMemory(queuedBytes = this.#queuedBytes): void {
     this.#queuedBytes = queuedBytes;
-    this.#closeIfRefused(
-      this.#hold.set(queuedBytes + this.fetchOrder.byteCount + (this.shares?.byteCount ?? 0)),
-    );
+    const { fetchOrder, layouts, shares } = this;
+    const stateBytes = fetchOrder.byteCount + layouts.byteCount + (shares?.byteCount ?? 0);
+    this.#closeIfRefused(this.#hold.set(queuedBytes + stateBytes));
   }
 
   /** @param error that of a budget which has no room for the connection's memory */

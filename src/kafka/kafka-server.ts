@@ -26,6 +26,7 @@ import { transactionApis } from "./apis/transactions.ts";
 import { withApiVersions } from "./apis/versions.ts";
 import type { KafkaContext } from "./call.ts";
 import { type ConnectionHost, KafkaConnection } from "./connection.ts";
+import { LAYOUT_CHECK_MS } from "./known-layouts.ts";
 import type { AcceptedSocket } from "./socket.ts";
 
 /** A client tends to have the same problem again at once. So each message and reason is logged at most this often. */
@@ -50,6 +51,7 @@ export class KafkaServer {
   readonly #connections = new Set<KafkaConnection>();
   readonly #order = new ConnectionOrder();
   readonly #loggedMs = new Map<string, number>();
+  #cancelCheck = (): void => {};
 
   constructor(options: KafkaServerOptions) {
     const { random, remoteGroups, server } = options;
@@ -91,9 +93,21 @@ export class KafkaServer {
   async serve(socket: AcceptedSocket): Promise<void> {
     const connection = new KafkaConnection(socket, this.#host, this.#order.open());
     if (this.#host.server.draining.aborted) connection.finish();
-    this.#connections.add(connection);
+    if (this.#connections.add(connection).size === 1) this.#watchSplits();
     await connection.run();
     this.#connections.delete(connection);
+    if (this.#connections.size === 0) this.#cancelCheck();
+  }
+
+  /** The connections are checked only when the cluster's number of partitions has changed. */
+  #watchSplits(): void {
+    const { server, service } = this.#host;
+    const { partitionCount } = service.kafka;
+    this.#cancelCheck = server.clock.schedule(LAYOUT_CHECK_MS, () => {
+      if (service.kafka.partitionCount !== partitionCount)
+        for (const connection of this.#connections) connection.finishIfSplit();
+      this.#watchSplits();
+    });
   }
 
   #logClosing({ remoteAddress }: AcceptedSocket, { message, reason }: ProglogError): void {

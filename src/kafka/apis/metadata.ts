@@ -105,6 +105,7 @@ async function serveMetadata(
   const cluster = await call.run(DESCRIBE_BROKERS, undefined);
   const topics = described.map((topic): TopicFields => {
     if (!("error" in topic)) {
+      call.session.layouts.note(topic.id, topic.partitions.length);
       const fields = topicFields(topic, cluster.clusterId);
       if (!request.includeTopicAuthorizedOperations) return fields;
       return {

@@ -1,6 +1,7 @@
 import type { PooledBuffer } from "../../base/buffer-pool.ts";
 import type { LogFields } from "../../base/environment.ts";
-import { assert, ProglogError, withOutcome } from "../../base/errors.ts";
+import { assert, hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
+import { hasSplit } from "../../base/generations.ts";
 import { KAFKA_CODES, KafkaError } from "../../base/kafka-errors.ts";
 import type { Reason } from "../../base/reasons.ts";
 import { KIB, MIB } from "../../base/units.ts";
@@ -240,7 +241,7 @@ class Produce {
       this.#settled.wake();
     };
     const fail = (thrown: unknown) => {
-      this.#fail(topic, result, thrown);
+      this.#fail(topic, result, this.#retriableAfterSplit(thrown, address.topicId));
       settle();
     };
     try {
@@ -312,6 +313,16 @@ class Produce {
       reason: error.reason,
       why: errorMessage,
     });
+  }
+
+  /** The first batch that a producer has routed by an earlier number of partitions makes it read the metadata again. */
+  #retriableAfterSplit(thrown: unknown, partitionId: number): unknown {
+    if (!hasReason(thrown, "WRONG_PARTITION")) return thrown;
+    const { service, session } = this.#call;
+    const topic = service.kafka.findTopic(`${thrown.metadata["topic"]}`);
+    if (!hasSplit(topic?.generations) || !session.layouts.isFirstRefusal(partitionId))
+      return thrown;
+    return new KafkaError("NOT_LEADER_OR_FOLLOWER", thrown.reason, thrown.message);
   }
 
   /** Names all invalid records or none, because clients take the others to be valid. */
