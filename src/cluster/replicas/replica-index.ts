@@ -12,6 +12,7 @@ const USES = {
   transactions: ({ state }, name) =>
     name === TRANSACTIONS_TOPIC_NAME ||
     state.transactions.openCount > 0 ||
+    state.splitTransactions.unfinishedCount > 0 ||
     !state.decisions.isUnused,
   /** Compaction also erases deleted keys, aborted records and the copies of delayed ones. */
   compaction: ({ state, effectiveSettings }) =>

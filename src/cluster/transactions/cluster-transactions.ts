@@ -54,6 +54,8 @@ export interface TransactionPart {
   readonly records: readonly Uint8Array[];
   /** Absent if no record has an ID or a delay. */
   readonly options?: readonly RecordOptions[] | undefined;
+  /** Set if the ID of a record without a key has selected one of so many partitions. Only keys show whether a split has moved them. */
+  readonly partitionCount?: number | undefined;
   readonly conditions: readonly UnchangedKeys[];
   /** The conditions without the keys of `records`. */
   readonly readOnly: readonly UnchangedKeys[];

@@ -88,8 +88,9 @@ export class Delegation {
         firstAttemptMs === undefined ? undefined : Math.ceil(nowMs - firstAttemptMs);
       const hasOptions = parts?.some(({ options }) => options !== undefined);
       const request = { id, input, parts, refusesPartialDuplicates, retryAgeMs, writer };
-      let kind: "commit" | "commitExtended" | "commitReporting" = "commit";
-      if (hasOptions) kind = "commitReporting";
+      let kind: "commit" | "commitExtended" | "commitReporting" | "commitRouted" = "commit";
+      if (parts?.some(({ partitionCount }) => partitionCount !== undefined)) kind = "commitRouted";
+      else if (hasOptions) kind = "commitReporting";
       else if (input !== undefined) kind = "commitExtended";
       const ranges = await this.#calls.call(delegateId, kind, request, nowMs);
       return (

@@ -4,6 +4,7 @@ import { hasReason } from "../../base/errors.ts";
 import { Semaphore } from "../../base/semaphore.ts";
 import { findLastRecords, findVersions } from "../../topics/key-versions.ts";
 import { NEVER_UNCHANGED } from "../../topics/records/appends.ts";
+import { checkKeyBelongs } from "../../topics/records/partitioning.ts";
 import type { ReadReserver } from "../../topics/records/read-waiter.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { RequestOf, ResponseOf } from "./messages.ts";
@@ -20,13 +21,17 @@ export class KeyCalls {
     this.#clock = clock;
   }
 
-  findVersions(
+  async findVersions(
     { handle }: LocalReplica,
     { countsOpen, keys }: RequestOf<"findVersions">,
     caller: Abortable,
   ): Promise<ResponseOf<"findVersions">> {
     const reader = { caller, clock: this.#clock, reserver: this.#reserver() };
-    return (countsOpen ? findLastRecords : findVersions)(handle, keys, reader);
+    const { partitionCount } = handle.splitGate;
+    const found = await (countsOpen ? findLastRecords : findVersions)(handle, keys, reader);
+    handle.splitGate.check(partitionCount);
+    for (const key of keys) checkKeyBelongs(handle.partition, key);
+    return found;
   }
 
   async findRepeats(

@@ -17,6 +17,7 @@ import {
 import { TRANSACTION_SETTLEMENT } from "../../topics/groups/commands.ts";
 import { PENDING_OFFSET } from "../../topics/groups/kafka-offsets.ts";
 import type { RecordOptions } from "../../topics/records/appends.ts";
+import { SPLIT } from "../../topics/state/splits.ts";
 import {
   TRANSACTION_KEY,
   TRANSACTIONAL_PRODUCER,
@@ -86,6 +87,9 @@ const EXTENDED_ATTEMPT = {
   parts: optional(listOf(struct({ ...PART, options: optional(OPTIONS) }))),
   input: optional(struct({ partitionId: INTEGER, settlement: TRANSACTION_SETTLEMENT })),
 };
+const REPORTED = optional(
+  listOf(struct({ partitionId: INTEGER, ...RANGE, duplicates: DUPLICATES })),
+);
 const BATCH = struct({ writer: optional(TEXT), records: listOf(VIEW), options: optional(OPTIONS) });
 const VERSION = struct({ offset: INTEGER, timeUs: INTEGER, isTombstone: FLAG });
 const DURABILITY = wordOf("durability", { "not-synced": 1, "synced-one": 2, "synced-quorum": 3 });
@@ -106,6 +110,14 @@ export const TRANSACTION_CALLS = {
     request: struct({ ...APPEND, options: OPTIONS }),
     response: struct({ ...RANGE, duplicates: DUPLICATES }),
   },
+  /** As `appendReporting`, if the partition has not split since its topic had so many partitions. */
+  appendRouted: {
+    tag: 78,
+    request: struct({ ...APPEND, options: OPTIONS, partitionCount: INTEGER }),
+    response: struct({ ...RANGE, duplicates: DUPLICATES }),
+  },
+  /** The splits of the partition and its ancestors, oldest first. */
+  splits: { tag: 80, request: NOTHING, response: listOf(SPLIT) },
   /** Keeps delivered records in flight until the transaction ends. */
   hold: {
     tag: 50,
@@ -170,7 +182,19 @@ export const TRANSACTION_CALLS = {
   commitReporting: {
     tag: 54,
     request: struct({ ...EXTENDED_ATTEMPT, refusesPartialDuplicates: FLAG }),
-    response: optional(listOf(struct({ partitionId: INTEGER, ...RANGE, duplicates: DUPLICATES }))),
+    response: REPORTED,
+  },
+  /** As `commitReporting`, with `TransactionPart.partitionCount`. */
+  commitRouted: {
+    tag: 79,
+    request: struct({
+      ...EXTENDED_ATTEMPT,
+      parts: optional(
+        listOf(struct({ ...PART, options: optional(OPTIONS), partitionCount: optional(INTEGER) })),
+      ),
+      refusesPartialDuplicates: FLAG,
+    }),
+    response: REPORTED,
   },
 
   // The requests of operators.

@@ -212,7 +212,7 @@ export class NativeCoordinator {
 
   /** @returns also the indexes of the records that repeat an ID */
   async #append(
-    { partitionId, conditions, options, records }: TransactionPart,
+    { partitionId, conditions, options, partitionCount, records }: TransactionPart,
     sender: Pick<RequestOf<"append">, "key" | "writer">,
   ): Promise<CommittedPart & { readonly repeated: readonly number[] }> {
     const request = { ...sender, conditions, records };
@@ -225,7 +225,9 @@ export class NativeCoordinator {
     // Without retries, two transactions with the same IDs in two partitions cannot wait for each other.
     const endMs = options.some(({ id }) => id) ? this.#node.clock.monotonicMs() : undefined;
     const withOptions = { ...request, options };
-    const result = await this.#calls.call(partitionId, "appendReporting", withOptions, endMs);
+    const result = await (partitionCount === undefined
+      ? this.#calls.call(partitionId, "appendReporting", withOptions, endMs)
+      : this.#calls.call(partitionId, "appendRouted", { ...withOptions, partitionCount }, endMs));
     return { ...result, repeated: result.duplicates.map(({ index }) => index) };
   }
 

@@ -6,10 +6,10 @@ import { TRANSACTIONS_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import { hashesOf } from "../../topics/partition-handle.ts";
 import type { UnchangedKeys } from "../../topics/records/appends.ts";
 import { checkKeyBelongs } from "../../topics/records/partitioning.ts";
-import type { ProduceBatch } from "../../topics/topics.ts";
 import type { Enlistment } from "../../topics/transactions/commands.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
+import type { TransactionPart } from "./cluster-transactions.ts";
 import type { Claim, RequestOf, ResponseOf } from "./messages.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
 import { propose } from "./propose.ts";
@@ -69,7 +69,8 @@ export class Participant {
       conditions,
       records,
       options,
-    }: RequestOf<"append"> & Pick<ProduceBatch, "options">,
+      partitionCount,
+    }: RequestOf<"append"> & Pick<TransactionPart, "options" | "partitionCount">,
     caller: Abortable,
   ): Promise<ResponseOf<"appendReporting">> {
     // Each condition has its own offset. They are checked up to the end now, and from there on when the batch is applied.
@@ -78,7 +79,11 @@ export class Participant {
     const keys = conditions.flatMap((condition) => condition.keys);
     const unchanged = keys.length === 0 ? undefined : { since, keys };
     const batch = { records, options, unchanged, transaction: nativeEnlistment(key, writer) };
-    const appended = await topic.handle.produce(batch, { caller, sender: { writer } });
+    const appended = await topic.handle.produce(batch, {
+      caller,
+      sender: { writer },
+      partitionCount,
+    });
     const { firstOffset, lastOffset, duplicates = [] } = appended;
     return { firstOffset, lastOffset, duplicates };
   }
@@ -171,6 +176,8 @@ async function check(
       throw hasReason(error, "STORE_CORRUPT") ? expired : error;
     });
   }
+  // Otherwise a key may have moved to a child, whose later records this partition lacks.
+  handle.splitGate.check();
   for (const condition of conditions) {
     for (const key of condition.keys) checkKeyBelongs(handle.partition, key);
     const refusal = state.conflict(hashesOf(condition), conflicts);

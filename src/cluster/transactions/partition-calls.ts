@@ -8,6 +8,7 @@ import { isReason, REASONS } from "../../base/reasons.ts";
 import { MIB } from "../../base/units.ts";
 import { withDeadline } from "../../base/wait.ts";
 import { countAllocation } from "../../platform/allocations.ts";
+import { isSplitting } from "../../topics/replica/split-gate.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { PartitionLeaders } from "../partition-leaders.ts";
 import {
@@ -116,6 +117,8 @@ export class PartitionCalls {
     endMs: number,
   ): Promise<T> {
     const { catalogue, clock } = this.#node;
+    // A split waits for no transaction, so every request may wait for it.
+    const splitEndMs = clock.monotonicMs() + RETRY_MS_MAX;
     for (; ; await pause(clock, RETRY_MS)) {
       if (catalogue.state.wasDeleted(partitionId))
         throw new ProglogError("TOPIC_NOT_FOUND", "A topic of the transaction was deleted", {
@@ -126,7 +129,8 @@ export class PartitionCalls {
       } catch (error) {
         if (!(error instanceof ProglogError) || !isUnavailable(error)) throw error;
         const mayRepeat = isIdempotent || error.metadata["outcome"] === "none";
-        if (mayRepeat && !this.#isClosed && clock.monotonicMs() < endMs) continue;
+        const hasTime = clock.monotonicMs() < (isSplitting(error) ? splitEndMs : endMs);
+        if (mayRepeat && !this.#isClosed && hasTime) continue;
         const topic = catalogue.state.byId(partitionId)?.name;
         const message = `Cannot continue the transaction: topic "${topic ?? partitionId}" is unavailable. ${error.message}`;
         throw new ProglogError("TRANSACTION_PENDING", message, {

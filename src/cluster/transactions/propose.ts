@@ -12,6 +12,7 @@ const PROPOSAL_BYTES = 1_024;
 /** An open transaction stops retention, so the commands that end one never wait behind appends that lack disk space. */
 const ENDING: ReadonlySet<TransactionCommand["kind"]> = new Set([
   "end",
+  "passed-on",
   "complete",
   "barrier",
   "keep-id",
@@ -46,6 +47,8 @@ function endsOpen(state: PartitionState, command: TransactionCommand): boolean {
   switch (command.kind) {
     case "end":
       return state.transactions.isOpen(command.key);
+    case "passed-on":
+      return state.splitTransactions.of(command.key) !== undefined;
     case "decide":
     case "force-abort":
       return state.transactionalIds.open.has(command.number);

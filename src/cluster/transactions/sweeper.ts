@@ -5,6 +5,7 @@ import { TRANSACTIONAL_ID_LIFETIME_MS } from "../../topics/transactions/transact
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { Completer } from "./completer.ts";
+import type { Heirs } from "./heirs.ts";
 import type { KafkaCoordinator } from "./kafka-coordinator.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
 import { propose } from "./propose.ts";
@@ -26,6 +27,7 @@ const EVICTION_LOG_MS = 600_000;
 interface Parts {
   readonly calls: PartitionCalls;
   readonly completer: Completer;
+  readonly heirs: Heirs;
   readonly kafka: KafkaCoordinator;
   readonly retryClock: RetryClock;
 }
@@ -60,10 +62,13 @@ export class Sweeper {
 
   #sweepPartition(replica: LocalReplica, deadlinesMs: ReadonlyMap<number, number>): void {
     const { machine, raft } = replica;
-    const { decisions, transactionalIds, transactions } = machine.state;
+    const { decisions, splitTransactions, transactionalIds, transactions } = machine.state;
     if (!raft.isLeaderReady) {
       const workCount =
-        transactions.openCount + decisions.pending.size + transactionalIds.open.size;
+        transactions.openCount +
+        splitTransactions.unfinishedCount +
+        decisions.pending.size +
+        transactionalIds.open.size;
       // A quiesced partition holds no election until something wakes it.
       if (workCount > 0 && raft.leaderReplicaId === undefined) raft.wake();
       return;
@@ -74,6 +79,8 @@ export class Sweeper {
     }
     if (transactions.openCount > 0)
       for (const open of transactions.open()) this.#watch(replica, open);
+    for (const { key } of splitTransactions.unfinished())
+      this.#parts.heirs.passOn(replica, key)?.catch(this.#node.errors.tolerate(replica.entry.id));
     if (decisions.isUnused && transactionalIds.isUnused) return;
     for (const number of decisions.pending.keys())
       this.#parts.completer

@@ -15,6 +15,7 @@ import type {
 import { Completer } from "./completer.ts";
 import { type DelegatedRequest, delegatedTransaction } from "./delegation.ts";
 import { decisionsOf } from "./deletion.ts";
+import { Heirs } from "./heirs.ts";
 import { type GetLayout, KafkaCoordinator } from "./kafka-coordinator.ts";
 import { KeyCalls } from "./key-calls.ts";
 import type { Claim } from "./messages.ts";
@@ -37,6 +38,7 @@ export class Transactions implements ClusterTransactions {
   readonly #node: LocalNode;
   readonly #participant: Participant;
   readonly #native: NativeCoordinator;
+  readonly #heirs: Heirs;
 
   constructor(node: LocalNode, layout: GetLayout) {
     const leaders = new PartitionLeaders(node);
@@ -48,11 +50,20 @@ export class Transactions implements ClusterTransactions {
         return { ...range, duplicates: duplicates.map(({ index }) => index) };
       },
       appendReporting: (topic, request, caller) => this.#participant.append(topic, request, caller),
+      appendRouted: (topic, request, caller) => this.#participant.append(topic, request, caller),
+      splits: async ({ handle, machine }) => {
+        handle.splitGate.check();
+        return machine.state.lineage?.splits ?? [];
+      },
       hold: (topic, request, caller) => this.#participant.hold(topic, request, caller),
       validate: (topic, request, caller) => this.#participant.validate(topic, request, caller),
       stageOffset: (topic, request, caller) =>
         this.#participant.stageOffset(topic, request, caller),
-      end: (topic, request, caller) => this.#participant.end(topic, request, caller),
+      end: async (topic, request, caller) => {
+        await this.#participant.end(topic, request, caller);
+        await this.#heirs.passOn(topic, request.key);
+        return {};
+      },
       findVersions: (topic, request, caller) => keys.findVersions(topic, request, caller),
       findRepeats: (topic, request, caller) => keys.findRepeats(topic, request, caller),
       appendCopies: (topic, request, caller) => keys.appendCopies(topic, request, caller),
@@ -65,6 +76,7 @@ export class Transactions implements ClusterTransactions {
       commitExtended: async (topic, request, caller) =>
         (await this.#commitDelegated(topic, request, caller))?.filter(hasRecords),
       commitReporting: (topic, request, caller) => this.#commitDelegated(topic, request, caller),
+      commitRouted: (topic, request, caller) => this.#commitDelegated(topic, request, caller),
       list: (topic, request) => this.administration.describe(topic, request),
       deleteId: (_topic, { name }, caller) => this.kafka.delete(name, caller).then(() => ({})),
     });
@@ -78,7 +90,14 @@ export class Transactions implements ClusterTransactions {
     this.kafka = new KafkaCoordinator(node, leaders, completer, layout);
     this.#participant = new Participant(node, calls);
     this.#native = new NativeCoordinator(node, calls, completer, retryClock);
-    this.sweeper = new Sweeper(node, { calls, completer, kafka: this.kafka, retryClock });
+    this.#heirs = new Heirs(node, calls);
+    this.sweeper = new Sweeper(node, {
+      calls,
+      completer,
+      heirs: this.#heirs,
+      kafka: this.kafka,
+      retryClock,
+    });
   }
 
   async close(): Promise<void> {

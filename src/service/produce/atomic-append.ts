@@ -30,7 +30,9 @@ export async function appendAtomically(
     const isRepeated = parts.every((part) => part.records.length === 0);
     return isRepeated ? new Map() : await transactions.commitOnce(parts, context.writer);
   };
-  const committing = untilChecked({ ...planned, id: `${context.startMs}` }, context, commit);
+  const committing = untilChecked({ ...planned, id: `${context.startMs}` }, context, () =>
+    plan.acrossSplits(commit, context),
+  );
   auditDeletions(topic.name, request, committing, context);
   const committed = await committing.catch((thrown: unknown) => {
     if (!hasReason(thrown, "TRANSACTIONS_DISABLED")) throw plan.renumbered(thrown);

@@ -1,6 +1,7 @@
 import type { Abortable } from "../../base/abortable.ts";
 import type { RecordSpans } from "../../base/bytes.ts";
 import { elementAt, ProglogError } from "../../base/errors.ts";
+import { LEVELS } from "../../base/features.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { topicIdsOf } from "../../base/generations.ts";
 import {
@@ -26,13 +27,15 @@ import type { ProduceBatch } from "../../topics/topics.ts";
 import { type RequestLimits, TRANSACTION_PARTITIONS_MAX } from "../limits.ts";
 import { isDerivedId } from "../log/idempotency-key.ts";
 import type { PlacedRecord } from "../log/produced.ts";
-import { renumbered } from "../log/sub-batch.ts";
+import { mayHaveWritten, renumbered } from "../log/sub-batch.ts";
 import type { TopicRequest } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import { partitionOfKeys } from "../routing/partition-choice.ts";
+import { mayBeMisrouted } from "../routing/partition-router.ts";
 import { checkIdsDiffer, checkWrittenWhereRead } from "./commit-checks.ts";
 import { Deletions } from "./deletions.ts";
 import { type Expectation, Expectations, LOOK_UPS_AT_ONCE, type Locate } from "./expectations.ts";
+import { type Condition, followSplits, mayBeInherited } from "./inherited-conditions.ts";
 
 interface PlannedAppend extends TopicRequest, Pick<ProduceBatch, "options"> {
   readonly records: RecordSpans;
@@ -43,7 +46,7 @@ interface PlannedAppend extends TopicRequest, Pick<ProduceBatch, "options"> {
 export interface PlannedRequest {
   readonly id: string;
   readonly appends: readonly PlannedAppend[];
-  readonly conditions: readonly (TopicRequest & UnchangedKeys)[];
+  readonly conditions: readonly Condition[];
   readonly expectations?: readonly Expectation[] | undefined;
   readonly refusesPartialDuplicates?: boolean | undefined;
 }
@@ -54,6 +57,7 @@ interface Part {
   readonly name: string;
   readonly records: Uint8Array[];
   options?: RecordOptions[];
+  partitionCount?: number;
   readonly conditions: UnchangedKeys[];
 }
 
@@ -75,6 +79,28 @@ export class CommitPlan {
     this.#request = request;
   }
 
+  /** Repeats an attempt that has failed without effect while one of the topics has grown. */
+  async acrossSplits<T>(attempt: () => Promise<T>, caller: Abortable): Promise<T> {
+    for (;;) {
+      const before = this.#countPartitions();
+      try {
+        return await attempt();
+      } catch (thrown) {
+        if (!(thrown instanceof ProglogError) || mayHaveWritten(thrown)) throw thrown;
+        if (mayBeMisrouted(thrown)) await this.#view.confirmCatalogue({ caller });
+        if (this.#countPartitions() === before) throw thrown;
+      }
+    }
+  }
+
+  #countPartitions(): number {
+    const { appends, conditions, expectations = [] } = this.#request;
+    let count = 0;
+    for (const { topic } of [...appends, ...conditions, ...expectations])
+      count += this.#view.partitioned(topicOfName(topic))?.partitionCount ?? 1;
+    return count;
+  }
+
   /**
    * Each call looks the expected keys up again.
    * @throws TOPIC_NOT_FOUND, TOPIC_REPLACED, PARTITION_REQUIRED, KEYS_SPAN_PARTITIONS, FIELD_INVALID, OFFSET_MISMATCH
@@ -87,7 +113,10 @@ export class CommitPlan {
       expected = await this.#withCatalogue(locate, caller);
       await expected.lookUp();
     }
-    await this.#withCatalogue(() => this.#split(expected), caller);
+    let { conditions } = this.#request;
+    if (conditions.some((one) => mayBeInherited(this.#view, one)))
+      conditions = await followSplits(this.#view, conditions);
+    await this.#withCatalogue(() => this.#split(conditions, expected), caller);
     const parts = [...this.#parts.values()];
     const isChosen = ({ name }: Part) =>
       this.#view.partitioned(topicOfName(name))?.isByKey === false;
@@ -182,8 +211,8 @@ export class CommitPlan {
     return results;
   }
 
-  #split(expected: Expectations | undefined): void {
-    const { appends, conditions, id } = this.#request;
+  #split(conditions: readonly Condition[], expected: Expectations | undefined): void {
+    const { appends, id } = this.#request;
     this.#parts.clear();
     this.#indexes.clear();
     this.#repeats.clear();
@@ -191,6 +220,9 @@ export class CommitPlan {
     for (const append of appends) {
       const topic = this.#view.partitioned(append.topic);
       const count = topic?.partitionCount;
+      const maySplit =
+        (topic?.isByKey ?? !parsePartitionName(append.topic)) &&
+        this.#view.access.featureLevel >= LEVELS.splits;
       const ofKeyless = count && partitionOfId(id, count);
       const { bytes, starts, ends } = append.records;
       const optionsAt = append.options && new Map(append.options.map((one) => [one.index, one]));
@@ -214,7 +246,9 @@ export class CommitPlan {
           partition = parsePartitionName(home)?.partition ?? partitionOfKey(key, count);
         } else if (count && options?.id && !isDerivedId(options.id, append.sharedId, at))
           partition = partitionOfId(options.id, count);
-        addRecord(this.#partOf(append, partition), record, options);
+        const part = this.#partOf(append, partition);
+        if (maySplit && !key && options?.id) part.partitionCount = count ?? 1;
+        addRecord(part, record, options);
       }
     }
     const held = expected === undefined || expected.mismatch ? [] : expected.conditions;

@@ -1,17 +1,19 @@
 import type { Abortable } from "../../base/abortable.ts";
 import { encodeText } from "../../base/bytes.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
+import { topicIdsOf } from "../../base/generations.ts";
 import { parsePartitionName, partitionOfId, topicOfName } from "../../base/partitions.ts";
 import { hasRecords } from "../../cluster/transactions/parts.ts";
 import { sha256 } from "../../platform/sha256.ts";
 import type { TransactionSettlement } from "../../topics/groups/commands.ts";
 import type { Partition } from "../../topics/topics.ts";
 import type { TopicClaim } from "../access/rules.ts";
-import { settledTopic, TO_SETTLE } from "../groups.ts";
+import { TO_SETTLE } from "../groups.ts";
 import { type RequestLimits, SETTLED_OFFSETS_MAX, UNCHANGED_KEYS_MAX } from "../limits.ts";
 import { type AppendRequest, checkBatchSize, checkOnce, deletedByBatch } from "../log/append.ts";
 import { auditDeletions } from "../log/deleted-keys.ts";
 import type { PlacedRecord } from "../log/produced.ts";
+import type { NodeSource } from "../node-source.ts";
 import { type Operation, TO_LEADER, type TopicRequest } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import { ownDeliveryId, partitionOfDelivery } from "../work/delivery-ids.ts";
@@ -60,6 +62,7 @@ export type CommitResult =
 /** Runs a native transaction. */
 export const COMMIT: Operation<CommitRequest, CommitResult> = {
   ...TO_LEADER,
+  followsGrowth: true,
 
   resourceOf({ appends, conditions, expectations = [], settlement }) {
     const claims: TopicClaim[] = [
@@ -95,14 +98,14 @@ export const COMMIT: Operation<CommitRequest, CommitResult> = {
     const refusal = context.retain(expectationBytes(node.view, request.expectations ?? []));
     if (refusal !== undefined) throw refusal;
     const plan = new CommitPlan(node.view, request, context.server.limits);
+    const untilPlanned = <T>(attempt: () => Promise<T>) =>
+      untilChecked(request, context, () => plan.acrossSplits(attempt, context));
     if (request.appends.length === 0 && request.settlement === undefined) {
-      await untilChecked(request, context, () => validateReads(plan, context));
+      await untilPlanned(() => validateReads(plan, context));
       return { ranges: [], records: [] };
     }
     const { settlement } = request;
-    const topic = settlement
-      ? settledTopic(node, request, settlement.topicId)
-      : node.topicOf(request);
+    const topic = homeOf(node, request.topic, (settlement ?? request).topicId);
     const transaction = {
       id: storedIdOf(request),
       firstAttemptMs: request.firstAttemptMs,
@@ -111,7 +114,7 @@ export const COMMIT: Operation<CommitRequest, CommitResult> = {
       refusesPartialDuplicates: request.refusesPartialDuplicates,
       plan: () => plan.parts(context),
     };
-    const committing = untilChecked(request, context, () =>
+    const committing = untilPlanned(() =>
       node.view.transactions.commit(topic.info.id, transaction, context),
     );
     for (const append of request.appends) auditDeletions(append.topic, append, committing, context);
@@ -129,6 +132,14 @@ export const COMMIT: Operation<CommitRequest, CommitResult> = {
     for (const { records } of appends) meter.use("records", records.count);
   },
 };
+
+/** The partition that coordinates or delegates. A retry must reach it with an ID from before its topic grew. */
+function homeOf(node: NodeSource, topic: string, topicId = 0): Partition {
+  const whole = node.view.partitioned(topicOfName(topic));
+  const isOfTopic =
+    whole !== undefined && topicIdsOf(whole.id, whole.generations).includes(topicId);
+  return node.topicOf({ topic, topicId: isOfTopic ? 0 : topicId });
+}
 
 /** A transaction that has only conditions needs no coordinator. It writes nothing, even if it fails. */
 async function validateReads(plan: CommitPlan, caller: Abortable): Promise<void> {

@@ -32,6 +32,7 @@ import { RecordIdTable } from "../producers/record-ids.ts";
 import { OffsetRanges } from "../records/offset-ranges.ts";
 import { ScheduleTable } from "../schedules/table.ts";
 import { DecisionTable } from "../transactions/decisions.ts";
+import { SplitTransactions } from "../transactions/split-transactions.ts";
 import { StagedEffects } from "../transactions/staged.ts";
 import { TransactionTable } from "../transactions/table.ts";
 import { TransactionalIdTable } from "../transactions/transactional-ids.ts";
@@ -128,6 +129,7 @@ interface SectionData {
   jobRequests: RecentRequests;
   schedules: ScheduleTable;
   staged: StagedEffects;
+  splitTransactions: SplitTransactions;
   /** No outcome depends on it. A read by key sets it, unless the settings `keyIndex` and `prefixDelimiter` decide it. */
   isReadByKey: boolean;
   /** Invariant: `endOffset <= recordsEnd <= nextOffset`. */
@@ -183,6 +185,7 @@ export function newPartitionData(extent: PartitionExtent): PartitionData {
     jobRequests: new RecentRequests(),
     schedules: new ScheduleTable(),
     staged: new StagedEffects(),
+    splitTransactions: new SplitTransactions(),
     isReadByKey: needsKeyIndex(extent.settings),
     keyErasure: NO_KEY_ERASURE,
     deletionsEnd: 0,
@@ -337,6 +340,11 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
   staged: {
     tag: 25,
     codec: codecOf(StagedEffects),
+    ...OF_TRANSACTIONS,
+  },
+  splitTransactions: {
+    tag: 45,
+    codec: codecOf(SplitTransactions),
     ...OF_TRANSACTIONS,
   },
   isReadByKey: {

@@ -28,6 +28,7 @@ import type { KeyHash } from "../records/key-hash.ts";
 import type { OffsetRanges } from "../records/offset-ranges.ts";
 import type { ScheduleOutcome, ScheduleTable } from "../schedules/table.ts";
 import type { DecisionTable } from "../transactions/decisions.ts";
+import type { SplitTransactions } from "../transactions/split-transactions.ts";
 import type { StagedEffects } from "../transactions/staged.ts";
 import type { TransactionTable } from "../transactions/table.ts";
 import type { TransactionalIdTable } from "../transactions/transactional-ids.ts";
@@ -244,6 +245,10 @@ export class PartitionState {
 
   get staged(): StagedEffects {
     return this.#data.staged;
+  }
+
+  get splitTransactions(): SplitTransactions {
+    return this.#data.splitTransactions;
   }
 
   get decisions(): DecisionTable {

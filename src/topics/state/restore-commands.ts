@@ -199,6 +199,7 @@ function merged(end: RestoreEnd): PartitionData {
     jobRequests: own.jobRequests,
     transactions: own.transactions,
     staged: own.staged,
+    splitTransactions: own.splitTransactions,
     decisions: own.decisions,
     transactionalIds: own.transactionalIds,
     orphanErasure: isNewer

@@ -16,7 +16,7 @@ export type SplitOutcome = { readonly kind: "split"; readonly isRepeated: boolea
 /** Makes the partition the parent of a split. The children begin with the resulting state: see {@link childOf}. */
 export function split(
   data: PartitionData,
-  { partition, count }: CommandOf<"split">,
+  { partition, count, clockUs }: CommandOf<"split">,
   raftIndex: number,
 ): SplitOutcome {
   const countBefore = data.settings.partitions ?? 1;
@@ -25,6 +25,7 @@ export function split(
     return refuse("FIELD_INVALID", { field: "partitions" });
   const splits = [...(data.lineage?.splits ?? []), { offset: data.nextOffset, countBefore, count }];
   data.lineage = { partition, splits, raftIndex, isPruned: false };
+  data.splitTransactions.split(data.transactions.open(), countBefore, clockUs);
   data.settings = {
     ...data.settings,
     ...(countBefore === 1 && { grownFromOne: "" }),
@@ -46,6 +47,9 @@ export function childOf(parent: PartitionData, partition: number): PartitionData
     producers: new ProducerTable(),
     kafkaProducers: new KafkaProducerTable(),
     decisions: new DecisionTable(),
+    splitTransactions: unused.splitTransactions,
+    // Running jobs end in the parent, also in a transaction.
+    staged: parent.staged.withoutHolds(),
     archived: unused.archived,
   };
 }

@@ -6,7 +6,7 @@ import { type FoundCopy, findAnyCopy } from "../delays/copies.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
 import { idHeaderOf } from "../records/server-headers.ts";
 
-const SPLIT = struct({
+export const SPLIT = struct({
   /** The parent's next offset at the split. The records below it were divided. */
   offset: INTEGER,
   /** The topic's number of partitions before and after. The latter is a multiple of the former. */

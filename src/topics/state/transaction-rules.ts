@@ -14,6 +14,7 @@ import {
   initProducer,
 } from "../transactions/kafka-rules.ts";
 import { type PartitionData, removableEndOf } from "./partition-data.ts";
+import { splitOffsetOf } from "./splits.ts";
 import { endEffects, hold, refusalOfSettlement } from "./transaction-effects.ts";
 
 export type TransactionOutcome =
@@ -33,10 +34,14 @@ export function applyTransactionCommand(
   switch (command.kind) {
     case "end":
       endEffects(data, command);
+      data.splitTransactions.end(command.key, command.isCommitted);
       for (const offset of data.transactions.end(command.key, command.isCommitted, clockUs)) {
         data.kafkaOffsets.commit(offset, clockUs);
         data.transactions.supersede(offset);
       }
+      return DONE;
+    case "passed-on":
+      data.splitTransactions.forget(command.key);
       return DONE;
     case "stage-offset":
       return stageOffset(data, command, clockUs);
@@ -97,6 +102,10 @@ function stageOffset(
   if (refusal !== undefined) return refusal;
   const verdict = data.kafkaOffsets.judge({ ...offset, committed: offset });
   if (verdict !== undefined) return { kind: "kafka-offset", verdict };
+  const isBeforeSplit =
+    (data.kafkaOffsets.get(offset.group)?.offset ?? data.startOffset) < splitOffsetOf(data.lineage);
+  if (isBeforeSplit && data.splitTransactions.mustRewind(offset.group, enlistment.key, clockUs))
+    return refuse("PARTITION_REQUIRED", {});
   return (
     data.transactions.stage(enlistment, offset, clockUs) ?? {
       kind: "kafka-offset",

@@ -81,6 +81,8 @@ const COMMANDS = {
   /** See `erasure/aborted-eraser.ts`. */
   "erase-aborted": [3, struct({ endOffset: INTEGER })],
   "forget-aborted": [4, struct({ endOffset: INTEGER })],
+  /** The children that have inherited a transaction have applied its outcome. */
+  "passed-on": [5, struct({ key: TRANSACTION_KEY })],
   /** See `state/transaction-effects.ts`. */
   hold: [50, struct({ enlistment: ENLISTMENT, settlement: TRANSACTION_SETTLEMENT })],
   /** See `KafkaProducerTable.pack`. */

@@ -64,6 +64,12 @@ export class StagedEffects {
     return soonestUs;
   }
 
+  hasDelayBefore(endOffset: number): boolean {
+    return [...this.#byKey.values()].some(
+      ({ delays }) => (delays[0]?.offset ?? endOffset) < endOffset,
+    );
+  }
+
   of(key: TransactionKey): Effects | undefined {
     return this.isUnused ? undefined : this.#byKey.get(textOf(key));
   }
@@ -90,6 +96,13 @@ export class StagedEffects {
     this.#byKey.delete(textOf(key));
     this.#index(effects, -1);
     return effects;
+  }
+
+  withoutHolds(): StagedEffects {
+    const table = new StagedEffects();
+    for (const { key, delays, ids } of this.#byKey.values())
+      if (delays.length + ids.length > 0) table.stage(key, { delays, ids });
+    return table;
   }
 
   /** Bytes: see {@link TABLE}. */

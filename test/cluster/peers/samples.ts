@@ -111,6 +111,20 @@ export const TRANSACTION_SAMPLES: Samples<typeof TRANSACTION_CALLS> = {
     { ...append, options },
     { ...range, duplicates: [{ index: 0, offset: 3 }] },
   ],
+  appendRouted: [
+    { ...append, options, partitionCount: 2 },
+    { ...range, duplicates: [{ index: 0, offset: 3 }] },
+  ],
+  splits: [{}, [{ offset: 9, countBefore: 1, count: 2 }]],
+  commitRouted: [
+    {
+      ...attempt,
+      parts: [{ ...part, options, partitionCount: 2 }],
+      input: undefined,
+      refusesPartialDuplicates: true,
+    },
+    undefined,
+  ],
   hold: [{ key, writer: "w", settlement }, {}],
   validate: [{ conditions }, {}],
   stageOffset: [{ claim, pending: { ...stamp, ...offset } }, "overtaken"],

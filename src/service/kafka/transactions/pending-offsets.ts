@@ -1,4 +1,4 @@
-import { ProglogError } from "../../../base/errors.ts";
+import { hasReason, ProglogError } from "../../../base/errors.ts";
 import { KafkaError } from "../../../base/kafka-errors.ts";
 import type { OffsetChange } from "../../../cluster/kafka/committed-offsets.ts";
 import type { Claim } from "../../../cluster/transactions/messages.ts";
@@ -87,7 +87,11 @@ function send(
         "INVALID_COMMIT_OFFSET_SIZE",
       );
     const pending = { group, ...stamp, ...committed };
-    const verdict = await view.transactions.call(partitionId, "stageOffset", { claim, pending });
+    const verdict = await view.transactions
+      .call(partitionId, "stageOffset", { claim, pending })
+      .catch((thrown: unknown) => {
+        throw hasReason(thrown, "PARTITION_REQUIRED") ? mustRewind(topic) : thrown;
+      });
     if (verdict === "done") return;
     const [reason, why] = REFUSALS[verdict];
     throw new ProglogError(reason, `Cannot commit the offset: ${why}`, { metadata: { topic } });
@@ -100,4 +104,10 @@ function send(
       sendTo(id, change).catch((thrown: unknown) => thrown),
     );
   return Promise.all(byId.map(([id]) => errors.get(id)));
+}
+
+/** See `SplitTransactions.mustRewind`. After this code, clients abort the transaction and go back to the committed offsets. */
+function mustRewind(topic: string): KafkaError {
+  const message = `Cannot commit the offset: topic "${topic}" was split, and its new partitions deliver some of the records again; abort the transaction, and continue from the committed offsets`;
+  return fenced("ILLEGAL_GENERATION", message);
 }

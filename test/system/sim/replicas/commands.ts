@@ -189,6 +189,11 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
     1,
     ({ leader }) => leader.node.work.retention.planner.planCompaction(),
   ],
+  "transaction passed-on": [
+    1,
+    (turn) =>
+      turn.proposeToTransaction({ kind: "passed-on", key: { coordinatorId: 1, number: 1 } }),
+  ],
   "transaction pack-producers": [
     1,
     (turn) => turn.proposeToTransaction({ kind: "pack-producers", countMax: 2 }),
