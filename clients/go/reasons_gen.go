@@ -287,6 +287,9 @@ const ReasonReplicaExists Reason = "REPLICA_EXISTS"
 // ReasonReplicaMissing: The source server has no replica of the topic.
 const ReasonReplicaMissing Reason = "REPLICA_MISSING"
 
+// ReasonSplitBlocked: A split could not finish, because a replica is down, behind, damaged or being moved, a server lacks disk space, memory or hard links, or the previous split is unfinished. Nothing was changed.
+const ReasonSplitBlocked Reason = "SPLIT_BLOCKED"
+
 // ReasonPlacementStale: The cluster's servers or replicas changed while this change was being planned. Nothing was changed.
 const ReasonPlacementStale Reason = "PLACEMENT_STALE"
 
@@ -426,6 +429,7 @@ func (r Reason) code() string {
 		ReasonNotAVoter,
 		ReasonReplicaExists,
 		ReasonReplicaMissing,
+		ReasonSplitBlocked,
 		ReasonClusterForeign,
 		ReasonClusterNotFounded,
 		ReasonClusterFounded,
@@ -591,6 +595,7 @@ func (r Reason) retry() string {
 		ReasonNotAVoter,
 		ReasonReplicaExists,
 		ReasonReplicaMissing,
+		ReasonSplitBlocked,
 		ReasonClusterForeign,
 		ReasonClusterNotFounded,
 		ReasonClusterFounded,

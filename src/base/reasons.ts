@@ -603,6 +603,12 @@ const TABLE = {
     fix: "Use ListReplicas to see which servers have one.",
     metadata: ["topic", "serverId"],
   },
+  SPLIT_BLOCKED: {
+    code: "failed_precondition",
+    when: "A split could not finish, because a replica is down, behind, damaged or being moved, a server lacks disk space, memory or hard links, or the previous split is unfinished. Nothing was changed.",
+    fix: "Remove the cause that the message names, and repeat the request.",
+    metadata: ["topic", "serverId"],
+  },
   PLACEMENT_STALE: {
     code: "aborted",
     retry: "after-backoff",

@@ -50,6 +50,30 @@ export function parseCursor(text) {
     const includesOpen = timeUs > 0 && lastPart.startsWith("0");
     return { topicId, positions, timeUs, ...(includesOpen && { includesOpen }) };
 }
+/**
+ * Extends what a reader has for each partition of an earlier layout. After any number of splits, a partition continues as its
+ * ancestor would have (ADR 109). A partition that was added empty gets nothing.
+ */
+export function inherited(values, { partitionCount, isByKey }) {
+    return Array.from({ length: partitionCount }, (_, at) => values[isByKey ? at % values.length : at]);
+}
+/** @param cursor has covered all partitions of the topic before it grew */
+export function extendCursor(cursor, layout) {
+    const { positions, timeUs } = cursor;
+    return {
+        ...cursor,
+        topicId: layout.topicId,
+        positions: inherited(positions, layout),
+        timeUs: positions.includes(undefined) ? timeUs : 0,
+    };
+}
+/**
+ * The ID that a server has refused because the topic has grown since; undefined for any other error. A read reports a split as
+ * `splitFrom`, because a reader that knows only `grownFrom` would repeat the records that the new partitions have inherited.
+ */
+export function earlierIdOf(metadata) {
+    return metadata?.["grownFrom"] ?? metadata?.["splitFrom"];
+}
 function digits(value) {
     return value.toString(RADIX);
 }

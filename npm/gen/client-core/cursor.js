@@ -1,20 +1,16 @@
 // Generated from src/client-core/cursor.ts by "npm run generate -- code". Do not edit.
 /** Keeps the cursor of a reader current. */
-import { formatCursor } from "../base/cursor.js";
+import { earlierIdOf, extendCursor, formatCursor } from "../base/cursor.js";
+import { layoutOf } from "./partition-layout.js";
 /**
  * Extends a cursor by the partitions that have been added to its topic (ADR 57).
  * @param metadata of the error with which a server has refused the cursor's ID
  * @returns undefined if that error has another cause
  */
-export function afterGrowth({ topicId, positions, timeUs, includesOpen }, metadata) {
-    if (metadata?.["grownFrom"] !== `${topicId}`)
+export function afterGrowth(cursor, metadata) {
+    if (metadata === undefined || earlierIdOf(metadata) !== `${cursor.topicId}`)
         return undefined;
-    return {
-        topicId: Number(metadata["topicId"]),
-        positions: Array.from({ length: Number(metadata["partitionCount"]) }, (_, at) => positions[at]),
-        timeUs: positions.includes(undefined) ? timeUs : 0,
-        ...(includesOpen && { includesOpen }),
-    };
+    return extendCursor(cursor, layoutOf(metadata));
 }
 /** Changes after which the positions are copied, if the topic has fewer partitions than this. */
 const CHANGES_MIN = 256;

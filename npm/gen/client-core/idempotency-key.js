@@ -12,3 +12,7 @@
 export function idempotencyKeyOf(name, record) {
     return `${name}:${record.offset}:${record.appendTimeUs}`;
 }
+/** Where the record at an offset was appended. Undefined if that is the partition that has delivered it. */
+export function originOf(inherited, offset) {
+    return inherited.find(({ endOffset }) => offset < endOffset);
+}

@@ -13,6 +13,7 @@
  */
 import { Backoff } from "../base/backoff.js";
 import { ByteWriter, readVarint } from "../base/bytes.js";
+import { earlierIdOf } from "../base/cursor.js";
 import { partitionName } from "../base/partitions.js";
 import { pause } from "../base/pause.js";
 import { ConsumedRecord } from "./consumed-record.js";
@@ -156,7 +157,7 @@ export class PartitionFeeds {
                 if (signal.aborted)
                     return;
                 const failure = calls.failureOf(thrown);
-                if (failure.metadata?.["grownFrom"] !== undefined) {
+                if (earlierIdOf(failure.metadata) !== undefined) {
                     this.failed ??= { error: new TopicGrown(failure) };
                     return this.#onChange();
                 }

@@ -4,8 +4,10 @@
  * way. For a partition that fails or is slow, it waits only if the order of a key depends on that: see `FeedOptions.isByKey`.
  */
 import { onAbort } from "../base/abortable.js";
+import { partitionOfKey } from "../base/partitions.js";
 import { afterGrowth, CursorTracker } from "./cursor.js";
 import { PartitionFeeds, startAt, TopicGrown, } from "./partition-feeds.js";
+import { layoutOf } from "./partition-layout.js";
 import { EVERYTHING } from "./reader.js";
 export { layoutOf } from "./partition-layout.js";
 const CAUGHT_UP = { isCaughtUp: true, forEachRecord() { } };
@@ -57,16 +59,13 @@ export class PartitionedReader {
                 return;
             }
             catch (thrown) {
-                const cursor = thrown instanceof TopicGrown && afterGrowth(this.#tracker.cursor, thrown.metadata);
-                if (!cursor)
+                const metadata = thrown instanceof TopicGrown ? thrown.metadata : undefined;
+                // The cursor lies before the records that the feeds had buffered, so they are fetched again.
+                const cursor = afterGrowth(this.#tracker.cursor, metadata);
+                if (!cursor || !metadata)
                     throw thrown;
                 this.#tracker = new CursorTracker(cursor);
-                this.#options = {
-                    ...this.#options,
-                    topicId: cursor.topicId,
-                    partitionCount: cursor.positions.length,
-                    isByKey: false,
-                };
+                this.#options = { ...this.#options, ...layoutOf(metadata) };
             }
         }
     }
@@ -99,7 +98,7 @@ export class PartitionedReader {
     }
     /** @param unread the start of partitions without a position. Default: the time of the cursor */
     #starts(unread) {
-        const { topicId, partitions } = this.#options;
+        const { topicId, partitions = partitionsOfKey(this.#options) } = this.#options;
         const { cursor } = this.#tracker;
         const { positions } = cursor;
         return (partitions ?? [...positions.keys()]).map((partition) => {
@@ -112,6 +111,13 @@ export class PartitionedReader {
         const { topicId, partitionCount } = this.#options;
         return { topicId, timeUs, positions: Array.from({ length: partitionCount }, () => undefined) };
     }
+}
+/** Undefined unless the read selects one key, and only one partition can have it. */
+function partitionsOfKey({ isByKey, partitionCount, selection }) {
+    if (!isByKey || !selection?.key.length || selection.isPrefix)
+        return undefined;
+    const partition = partitionOfKey(selection.key, partitionCount);
+    return partition === undefined ? undefined : [partition];
 }
 /**
  * @param count is given to find the newest records. That needs every partition, except those that a follower has lost

@@ -68,9 +68,10 @@ export async function* read(options) {
                 if (!hasEnd || offset !== position.start.offset)
                     tries = 0;
                 position.start = { offset };
-                message.topicId = position.topicId ||= message.topicId;
+                // The read of a key continues in another partition after a split.
+                message.topicId = position.topicId = message.topicId || position.topicId;
                 message.cleanOffset = position.cleanOffset = message.cleanOffset || position.cleanOffset;
-                message.partition = partition ??= message.partition;
+                message.partition = partition = message.partition ?? partition;
                 if (position.end === "end")
                     position.end = message.highWatermark;
                 if (isLost)

@@ -113,6 +113,8 @@ export interface LogRecord {
     readonly writer?: string | undefined;
     /** A consumer group receives a delayed record under a new offset. This is the offset that `append` returned. */
     readonly originalOffset?: number | undefined;
+    /** A consumer group may receive a record from another partition after a split. This is the one to which it was appended. */
+    readonly originalPartition?: number | undefined;
     /** See {@link Resumable}. Only the records of `read` have one. */
     readonly cursor?: string | undefined;
     /** Decodes the value as UTF-8. */

@@ -99,6 +99,7 @@ REASONS: Final[dict[str, tuple[str, str]]] = {
     "NOT_A_VOTER": ("failed_precondition", "no"),
     "REPLICA_EXISTS": ("failed_precondition", "no"),
     "REPLICA_MISSING": ("failed_precondition", "no"),
+    "SPLIT_BLOCKED": ("failed_precondition", "no"),
     "PLACEMENT_STALE": ("aborted", "after-backoff"),
     "CLUSTER_FOREIGN": ("failed_precondition", "no"),
     "CLUSTER_NOT_FOUNDED": ("failed_precondition", "no"),

@@ -126,7 +126,10 @@ export class BatchQueue {
      */
     giveUp(failure) {
         const { producer } = this;
-        this.#markBehind(failure);
+        if (isNeverStored(failure))
+            producer.fence();
+        else
+            this.#markBehind(failure);
         const sentCount = this.#sentCount;
         const batches = this.takeBack();
         const isUnknown = batches.map((_, index) => producer.mayBeAppended(index));
@@ -150,6 +153,13 @@ export class BatchQueue {
         this.#backoff.reset();
         this.#failingSinceMs = undefined;
     }
+}
+/**
+ * True if a topic that has grown has found that no attempt has appended the oldest batch. None can have appended a later batch
+ * either, whose sequence number is higher.
+ */
+export function isNeverStored({ metadata, mayBeDone }) {
+    return metadata["stored"] === "no" && !mayBeDone;
 }
 /** True when the server has refused one batch of a stream, and not only ended the stream at one. */
 export function isRefusal({ metadata, mayBeDone }) {

@@ -287,9 +287,10 @@ export interface Admin {
     }): Promise<TopicInfo[]>;
     updateTopic(name: string, changes: Changes<Omit<TopicSettings, "partitions" | "partitioning">>): Promise<TopicInfo>;
     /**
-     * Raises the number of a topic's partitions to `total`, unless it has that many. A topic that is partitioned by key cannot
-     * grow. Later records of a key may go to another partition than its earlier ones.
-     * @param options a topic with one partition needs `partitioning: "client"`, which it has from then on
+     * Raises the number of a topic's partitions to `total`, unless it has that many. A topic that is partitioned by key, or has
+     * one partition, is split, so `total` must be a multiple of the present number. In a topic that is partitioned by client, later
+     * records of a key may go to another partition than its earlier ones.
+     * @param options with `partitioning: "client"`, a topic with one partition is partitioned by client from then on
      */
     addPartitions(name: string, total: number, options?: {
         readonly partitioning?: "client";

@@ -253,6 +253,9 @@ class Bulk {
                 if (error.reason !== "PARTITION_REQUIRED" || error.mayBeDone)
                     throw thrown;
                 appender.required = error;
+                const earlier = this.#tallies.get(ONLY);
+                if (earlier)
+                    this.#tallies.set(0, { ...earlier, partition: 0 }).delete(ONLY);
             }
         }
         this.#isRouting = true;

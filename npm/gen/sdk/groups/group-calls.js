@@ -4,8 +4,8 @@ import { parsePartitionName } from "../../base/partitions.js";
 import { Semaphore } from "../../base/semaphore.js";
 import { ConsumedRecord } from "../../client-core/consumed-record.js";
 import { lengthOf } from "../../client-core/group-member.js";
-import { idempotencyKeyOf } from "../../client-core/idempotency-key.js";
-import { contentsOf, encodeDuration, encodePacked, FieldCursor, int64At, numberIn, } from "../../client-core/wire.js";
+import { idempotencyKeyOf, originOf, } from "../../client-core/idempotency-key.js";
+import { contentsOf, encodeDuration, encodePacked, FieldCursor, int64At, numberIn, textIn, } from "../../client-core/wire.js";
 import { Received } from "../values/values.js";
 const RECEIVED = {
     records: /* RECEIVE_RESPONSE_RECORDS_TAG */ 0x0a,
@@ -15,6 +15,7 @@ const RECEIVED = {
     asideBlocksKey: /* RECEIVE_RESPONSE_ASIDE_BLOCKS_KEY_TAG */ 0x70,
     fencingScope: /* RECEIVE_RESPONSE_FENCING_SCOPE_TAG */ 0x2a,
     originalName: /* RECEIVE_RESPONSE_ORIGINAL_NAME_TAG */ 0x62,
+    inherited: /* RECEIVE_RESPONSE_INHERITED_NUMBER */ 19 * 8 + 2,
     topicId: /* RECEIVE_RESPONSE_TOPIC_ID_TAG */ 0x48,
     lease: /* RECEIVE_RESPONSE_LEASE_ENDS_AFTER_TAG */ 0x1a,
     lostCount: /* RECEIVE_RESPONSE_LOST_COUNT_TAG */ 0x38,
@@ -95,7 +96,6 @@ function decodePacked(packed) {
 }
 function decodeReady(answer) {
     const readyPartitions = contentsOf(answer, /* FIND_READY_PARTITIONS_RESPONSE_READY_PARTITIONS_TAG */ 0x0a).flatMap(decodePacked);
-    const textIn = (message, tag) => new TextDecoder().decode(contentsOf(message, tag)[0]);
     const unavailable = contentsOf(answer, /* FIND_READY_PARTITIONS_RESPONSE_UNAVAILABLE_PARTITIONS_TAG */ 0x12);
     const unavailablePartitions = unavailable.map((message) => ({
         partition: numberIn(message, /* UNAVAILABLE_PARTITION_PARTITION_TAG */ 0x08),
@@ -136,6 +136,7 @@ function decodeAnswer(answer, tags, topic) {
     const partition = parsePartitionName(topic)?.partition;
     const messages = [];
     let name = topic;
+    const inherited = [];
     let deliveryId = 0n;
     let leaseEndsAfter = decodeDuration(EMPTY_BYTES);
     let lostCount = 0;
@@ -173,11 +174,20 @@ function decodeAnswer(answer, tags, topic) {
             rules.asideBlocksKey = field.safeInteger() !== 0;
         else if (field.tag === tags.originalName)
             name = new TextDecoder().decode(content());
+        else if (field.tag === tags.inherited)
+            inherited.push(decodeInherited(content()));
     }
-    const records = messages.map((message) => decodeRecord(message, name, partition, rules));
+    const records = messages.map((message) => decodeRecord(message, name, partition, rules, inherited));
     return { records, deliveryId, leaseEndsAfter, lostCount, canceledOffsets };
 }
-function decodeRecord(message, topic, partition, rules) {
+function decodeInherited(message) {
+    return {
+        endOffset: numberIn(message, /* INHERITED_OFFSETS_END_OFFSET_TAG */ 0x08),
+        partition: numberIn(message, /* INHERITED_OFFSETS_PARTITION_TAG */ 0x10),
+        originalName: textIn(message, /* INHERITED_OFFSETS_ORIGINAL_NAME_TAG */ 0x1a),
+    };
+}
+function decodeRecord(message, topic, partition, rules, inherited) {
     const record = new ConsumedRecord();
     let attempt = 0;
     const field = new FieldCursor();
@@ -188,13 +198,17 @@ function decodeRecord(message, topic, partition, rules) {
         else if (field.tag === /* RECEIVED_RECORD_ATTEMPT_TAG */ 0x10)
             attempt = field.safeInteger();
     }
+    const received = new Received(record, partition);
+    const origin = originOf(inherited, received.originalOffset ?? record.offset);
+    if (origin)
+        received.originalPartition = origin.partition;
     return {
         record: { offset: BigInt(record.offset) },
-        received: new Received(record, partition),
+        received,
         attempt,
         rules,
         lane: undefined,
-        idempotencyKey: idempotencyKeyOf(topic, record),
+        idempotencyKey: idempotencyKeyOf(originOf(inherited, record.offset)?.originalName ?? topic, record),
     };
 }
 function decodeDuration(message) {

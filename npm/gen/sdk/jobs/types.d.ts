@@ -8,6 +8,7 @@ export type JobRef = string | {
     readonly offset: number | undefined;
     readonly partition?: number | undefined;
     readonly originalOffset?: number | undefined;
+    readonly originalPartition?: number | undefined;
     readonly record?: {
         readonly originalOffset?: number | undefined;
     } | undefined;

@@ -76,6 +76,8 @@ async function decideAndAppend(call, keys, decide, change) {
         const target = partition === undefined || topicOfName(name) !== name
             ? sender
             : await (await import("./partition-sender.js")).senderFor(call.appender, snapshot, keys, encoded, isNamed);
+        if (target === undefined)
+            continue;
         try {
             const appended = await target.send(batch, { unchanged: { keys, since }, topicId });
             const result = withBatch(NOTHING_APPENDED, appended, encoded.length);
@@ -85,9 +87,20 @@ async function decideAndAppend(call, keys, decide, change) {
             return { ...result, partitions: [{ partition, count, firstOffset, lastOffset }] };
         }
         catch (thrown) {
-            if (!FAILED_CONDITIONS.includes(thrown.reason))
+            const error = thrown;
+            if (isOutdated(error, snapshot) && topicOfName(name) === name) {
+                const { router } = call.appender;
+                // The next layout shows whether the keys have moved, or the records belong elsewhere.
+                if (partition !== undefined && router.layout)
+                    router.retire(router.layout);
+            }
+            else if (!FAILED_CONDITIONS.includes(error.reason))
                 throw thrown;
-            timeout.note(thrown);
+            timeout.note(error);
         }
     }
+}
+/** True if nothing was appended because the topic has more partitions than the look-up or the cached layout has shown. */
+function isOutdated({ mayBeDone, reason }, { partition }) {
+    return (!mayBeDone && reason === (partition === undefined ? "PARTITION_REQUIRED" : "WRONG_PARTITION"));
 }

@@ -1,7 +1,7 @@
 // Generated from src/sdk/outbox/sender.ts by "npm run generate -- code". Do not edit.
 import { Backoff } from "../../base/backoff.js";
 import { concat } from "../../base/bytes.js";
-import { formatCursor } from "../../base/cursor.js";
+import { extendCursor, formatCursor } from "../../base/cursor.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
 import { BatchSender } from "../append/batch-sender.js";
 import { encodeOptions, optionFields, withTtl } from "../append/record-options.js";
@@ -111,8 +111,9 @@ export function startSending(log, store, page, onRefused, open = (name, id) => n
         const unsure = await store.unsure();
         if (unsure !== undefined) {
             await sender.fence();
-            // If the topic has grown since, the records may be in any partition.
-            const isFound = (await confirm(batch, unsure)) || (!isByKey && (await confirm(oldest, unsure)));
+            // If the topic has grown since, the records may be in several partitions.
+            const mayBeSpread = !isByKey || !numbers.includes(unsure);
+            const isFound = (await confirm(batch, unsure)) || (mayBeSpread && (await confirm(oldest, unsure)));
             if (!isFound)
                 await store.setUnsure(page, undefined);
             backoff.reset();
@@ -258,12 +259,21 @@ export async function resumePoint(topic, offset, timeMs, signal) {
     catch (thrown) {
         if (thrown?.reason !== "PARTITION_REQUIRED")
             throw thrown;
-        const { topicId, partitionCount: length, isByKey } = layoutOf(thrown.metadata);
-        if (isByKey || !(await mayContinueAt(topic, offset, timeMs, { ...options, partition: 0 })))
-            return later;
-        const positions = Array.from({ length }, (_, at) => at === 0 ? { offset, cleanOffset: 0 } : undefined);
-        return formatCursor({ topicId, positions, timeUs: 0 });
+        const layout = layoutOf(thrown.metadata);
+        const continues = layout.isByKey
+            ? await hasInherited(topic, offset - 1, timeMs, options)
+            : await mayContinueAt(topic, offset, timeMs, { ...options, partition: 0 });
+        const cursor = { topicId: 0, positions: [{ offset, cleanOffset: 0 }], timeUs: 0 };
+        return continues ? formatCursor(extendCursor(cursor, layout)) : later;
     }
+}
+/** Whether a partition has a record of this time at or after this offset. If none has, a start by time omits nothing. */
+async function hasInherited(topic, offset, timeMs, options) {
+    const instant = { from: new Date(timeMs), until: new Date(timeMs + 1) };
+    for await (const record of topic.read({ ...options, ...instant }))
+        if (record.offset >= offset)
+            return true;
+    return false;
 }
 async function mayContinueAt(topic, offset, timeMs, options) {
     try {

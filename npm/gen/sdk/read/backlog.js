@@ -43,7 +43,7 @@ export class Backlog {
     /** Moves past a message, and returns it. */
     pass(fields) {
         const message = new ReadMessage(fields);
-        this.#topicId ||= message.topicId;
+        this.#topicId = message.topicId || this.#topicId;
         this.#cleanOffset = message.cleanOffset || this.#cleanOffset;
         this.#offset = message.resumeOffset;
         this.#highWatermark = message.highWatermark;

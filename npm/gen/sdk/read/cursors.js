@@ -1,12 +1,14 @@
 // Generated from src/sdk/read/cursors.ts by "npm run generate -- code". Do not edit.
 /** Checks the cursors that programs pass to reads. */
-import { parseCursor } from "../../base/cursor.js";
-import { partitionWithId } from "../../base/partitions.js";
+import { ByteWriter } from "../../base/bytes.js";
+import { earlierIdOf, formatCursor, parseCursor } from "../../base/cursor.js";
+import { partitionName, partitionWithId } from "../../base/partitions.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
 import { read } from "../../client-core/reader.js";
 import { invalid } from "../input.js";
 import { LogError } from "../log-error.js";
 import { partitionRequired } from "../partition-errors.js";
+import { retrier } from "./retrier.js";
 const SHOWN_CHARACTERS_MAX = 40;
 /** @param option its name @throws {TypeError} */
 export function toCursor(text, option) {
@@ -17,14 +19,14 @@ export function toCursor(text, option) {
 }
 /**
  * Makes sure that a cursor covers all partitions of this topic.
- * @returns how the topic is partitioned, and the partition of the read's key if the server has selected one
+ * @returns how the topic is partitioned, and whether the server has selected the partition of the read's key
  */
 export async function checkCursor(reading, cursor) {
     const probe = { ...reading, topicId: cursor.topicId, start: { lastRecords: 0 } };
     try {
         for await (const { partition } of read(probe)) {
-            if (partition !== undefined && partition < cursor.positions.length)
-                return { isByKey: true, keyed: partition };
+            if (partition !== undefined)
+                return { isByKey: true, isKeyed: true };
             break;
         }
     }
@@ -39,9 +41,19 @@ export async function checkCursor(reading, cursor) {
     }
     throw replaced(reading.topic);
 }
+/**
+ * A topic that had one partition shares its first ID with partition 0. A cursor of that partition must not be extended if it
+ * lies beyond the split, which a child can tell.
+ */
+export async function checkBeforeSplit(log, { topic, signal }, cursor) {
+    const request = new ByteWriter().u8(/* CONSUME_REQUEST_TOPIC_TAG */ 0x0a).text(partitionName(topic, 1));
+    request.varint(/* CONSUME_REQUEST_CURSOR_NUMBER */ 17 * 8 + 2).text(formatCursor(cursor));
+    const body = request.u8(/* CONSUME_REQUEST_MAX_RECORDS_TAG */ 0x38).varint(1).finish();
+    await retrier(log, signal)(() => log.calls.call("LogService/Consume", body, signal));
+}
 /** True if the server asks for a partition, and not because the topic has grown. */
 export function hasLayout({ reason, metadata }) {
-    return reason === "PARTITION_REQUIRED" && metadata["grownFrom"] === undefined;
+    return reason === "PARTITION_REQUIRED" && earlierIdOf(metadata) === undefined;
 }
 /** The error for a cursor of one partition with this ID. @param required the server has asked for a partition */
 export function notCovered(topic, id, required) {

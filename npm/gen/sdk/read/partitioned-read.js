@@ -11,7 +11,7 @@ import { toCount } from "../input.js";
 import { LogError } from "../log-error.js";
 import { inPartition, noSuchPartition, partitionRequired } from "../partition-errors.js";
 import { Received } from "../values/values.js";
-import { checkCursor, hasLayout, notCovered, toCursor } from "./cursors.js";
+import { checkBeforeSplit, checkCursor, hasLayout, notCovered, toCursor, } from "./cursors.js";
 import { isPast, logRecords } from "./log-records.js";
 /** @param required the refusal of the read as a plain one, if it was tried @returns the records of each message */
 export async function* readPartitions(log, reading, options, required) {
@@ -21,9 +21,14 @@ export async function* readPartitions(log, reading, options, required) {
     }
     catch (thrown) {
         const cursor = typeof progress.from === "string" && parseCursor(progress.from);
-        const grown = cursor && thrown instanceof LogError && afterGrowth(cursor, thrown.metadata);
+        if (!cursor || !(thrown instanceof LogError))
+            throw thrown;
+        const grown = afterGrowth(cursor, thrown.metadata);
         if (!grown)
             throw thrown;
+        const isSaved = required === undefined && progress.from === options.from;
+        if (isSaved && cursor.positions.length === 1 && layoutOf(thrown.metadata).isByKey)
+            await checkBeforeSplit(log, reading, cursor);
         yield* readPartitions(log, reading, { ...options, from: formatCursor(grown) });
     }
 }
@@ -47,12 +52,15 @@ async function* readFrom(log, reading, progress, required) {
     }
     const { topicId } = cursor;
     const partitionCount = cursor.positions.length;
-    const { isByKey, keyed } = await checkCursor(reading, cursor);
+    const { isByKey, isKeyed } = await checkCursor(reading, cursor);
     if (partition !== undefined && partition >= partitionCount) {
         throw noSuchPartition(topic, partition, partitionCount);
     }
-    const only = partition ?? keyed;
-    const selected = { start: cursor, ...(only !== undefined && { partitions: [only] }) };
+    const selected = {
+        start: cursor,
+        isKeyed,
+        ...(partition !== undefined && { partitions: [partition] }),
+    };
     yield* merged(log, reading, { topicId, partitionCount, isByKey }, selected);
 }
 function resumed(cursor) {
@@ -83,7 +91,7 @@ async function* readOne(options, partition, progress) {
 }
 async function* merged({ calls }, reading, layout, selected) {
     const { clock, random, topic, selection, signal, triesMax = 0, until } = reading;
-    if (until?.offset !== undefined && selected.partitions === undefined) {
+    if (until?.offset !== undefined && !selected.partitions && !selected.isKeyed) {
         const advice = "pass a Date, or the option partition";
         throw partitionRequired(topic, layout, `read until offset ${until.offset}`, advice);
     }

@@ -29,6 +29,7 @@ const READ_PROPERTIES = {
     expiryTime: 1,
     isExpiry: 1,
     originalOffset: 1,
+    originalPartition: 1,
     partition: 1,
     cursor: 1,
 };

@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/topic_service.proto.
  */
 export const file_proglog_v1_topic_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch5wcm9nbG9nL3YxL3RvcGljX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEizQEKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIVCg1rYWZrYV9jb25maWdzGAYgAygJIo0JCg1Ub3BpY1NldHRpbmdzEh0KEG1heF9yZWNvcmRfYnl0ZXMYASABKA1IAIgBARIeChFtYXhfc2VnbWVudF9ieXRlcxgCIAEoDUgBiAEBEiAKE21heF9zZWdtZW50X3JlY29yZHMYAyABKA1IAogBARIwCg1yZXRlbnRpb25fYWdlGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhwKD3JldGVudGlvbl9ieXRlcxgFIAEoBEgDiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgGIAEoDUgEiAEBEiQKF2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzGA0gASgNSAWIAQESFwoKY29tcGFjdGlvbhgIIAEoCEgGiAEBEjUKEmNvbXBhY3Rpb25fbWluX2xhZxgOIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJjb21wYWN0aW9uX21heF9sYWcYDyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNQoSZGVsZXRpb25fcmV0ZW50aW9uGBAgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjcKFGRlZHVwbGljYXRpb25fd2luZG93GBEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDHN0YW1wX3dyaXRlchgSIAEoCEgHiAEBEiwKCW1heF9kZWxheRgTIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIXCgpwYXJ0aXRpb25zGBQgASgNSAiIAQESMwoMcGFydGl0aW9uaW5nGBUgASgOMhgucHJvZ2xvZy52MS5QYXJ0aXRpb25pbmdICYgBARIYCgtjb21wcmVzc2lvbhgWIAEoCEgKiAEBEhkKDHRyYW5zYWN0aW9ucxgXIAEoCEgLiAEBEjAKCWtleV9pbmRleBgYIAEoDjIYLnByb2dsb2cudjEuS2V5SW5kZXhNb2RlSAyIAQESHQoQcHJlZml4X2RlbGltaXRlchgZIAEoCUgNiAEBEh8KEmVyYXNlX2RlbGV0ZWRfa2V5cxgaIAEoCEgOiAEBEioKB2tleV90dGwYGyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb25CEwoRX21heF9yZWNvcmRfYnl0ZXNCFAoSX21heF9zZWdtZW50X2J5dGVzQhYKFF9tYXhfc2VnbWVudF9yZWNvcmRzQhIKEF9yZXRlbnRpb25fYnl0ZXNCFQoTX3JlcGxpY2F0aW9uX2ZhY3RvckIaChhfY29uZmxpY3Rfd2luZG93X3JlY29yZHNCDQoLX2NvbXBhY3Rpb25CDwoNX3N0YW1wX3dyaXRlckINCgtfcGFydGl0aW9uc0IPCg1fcGFydGl0aW9uaW5nQg4KDF9jb21wcmVzc2lvbkIPCg1fdHJhbnNhY3Rpb25zQgwKCl9rZXlfaW5kZXhCEwoRX3ByZWZpeF9kZWxpbWl0ZXJCFQoTX2VyYXNlX2RlbGV0ZWRfa2V5cyJ1Cg9QYXJ0aXRpb25TdGF0dXMSEQoJcGFydGl0aW9uGAEgASgNEicKBnN0YXR1cxgCIAEoCzIXLnByb2dsb2cudjEuVG9waWNTdGF0dXMSDQoFZXJyb3IYAyABKAkSFwoPc2V0dGluZ3NfZGlmZmVyGAQgASgIIuoDCgtUb3BpY1N0YXR1cxIUCgxmaXJzdF9vZmZzZXQYASABKAQSEwoLbmV4dF9vZmZzZXQYAiABKAQSEgoKZGlza19ieXRlcxgDIAEoBBIlChhsYXN0X2FwcGVuZF90aW1lX3VuaXhfdXMYBCABKANIAIgBARImCgZsZWFkZXIYBSABKAsyFi5wcm9nbG9nLnYxLkxlYWRlckhpbnQSMAoKY29tcGFjdGlvbhgGIAEoCzIcLnByb2dsb2cudjEuQ29tcGFjdGlvblN0YXR1cxI2Cg1kZWR1cGxpY2F0aW9uGAcgASgLMh8ucHJvZ2xvZy52MS5EZWR1cGxpY2F0aW9uU3RhdHVzEhkKEWhhc19hcmNoaXZlZF9uYW1lGAggASgIEj0KFGFyY2hpdmVfdmVyaWZpY2F0aW9uGAkgASgLMh8ucHJvZ2xvZy52MS5BcmNoaXZlVmVyaWZpY2F0aW9uEjkKEW9wZW5fdHJhbnNhY3Rpb25zGAsgASgLMh4ucHJvZ2xvZy52MS5UcmFuc2FjdGlvblN1bW1hcnkSMQoLa2V5X2VyYXN1cmUYDCABKAsyHC5wcm9nbG9nLnYxLktleUVyYXN1cmVTdGF0dXNCGwoZX2xhc3RfYXBwZW5kX3RpbWVfdW5peF91cyKvAgoQS2V5RXJhc3VyZVN0YXR1cxIVCg1lcmFzZWRfb2Zmc2V0GAEgASgEEh8KEndhaXRpbmdfdG9tYnN0b25lcxgCIAEoDUgAiAEBEi8KC3dhaXRpbmdfZm9yGAMgASgOMhoucHJvZ2xvZy52MS5LZXlFcmFzdXJlV2FpdBIdChBkdWVfdGltZV91bml4X3VzGAQgASgDSAGIAQESGQoRcmV3cml0aW5nX3NlcnZlcnMYBSADKAkSMgoPdW5maW5pc2hlZF9qb2JzGAYgAygLMhkucHJvZ2xvZy52MS5VbmZpbmlzaGVkSm9iEhgKEGtlZXBzX3RvbWJzdG9uZXMYByABKAhCFQoTX3dhaXRpbmdfdG9tYnN0b25lc0ITChFfZHVlX3RpbWVfdW5peF91cyIuCg1VbmZpbmlzaGVkSm9iEg0KBWdyb3VwGAEgASgJEg4KBmpvYl9pZBgCIAEoCSJtChJUcmFuc2FjdGlvblN1bW1hcnkSDQoFY291bnQYASABKA0SLQoKb2xkZXN0X2FnZRgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIZChFoZWxkX2JhY2tfcmVjb3JkcxgDIAEoBCLBAQoTQXJjaGl2ZVZlcmlmaWNhdGlvbhINCgVrbm93bhgBIAEoCBIgChN2ZXJpZnlfdGltZV91bml4X3VzGAIgASgDSACIAQESFwoPZGFtYWdlZF9vYmplY3RzGAMgASgNEhYKDmFmZmVjdHNfbGF0ZXN0GAQgASgIEjAKDmRhbWFnZWRfcmFuZ2VzGAUgAygLMhgucHJvZ2xvZy52MS5EYW1hZ2VkUmFuZ2VCFgoUX3ZlcmlmeV90aW1lX3VuaXhfdXMiOAoMRGFtYWdlZFJhbmdlEhQKDGZpcnN0X29mZnNldBgBIAEoBBISCgplbmRfb2Zmc2V0GAIgASgEIn0KE0RlZHVwbGljYXRpb25TdGF0dXMSCwoDaWRzGAEgASgEEg8KB21heF9pZHMYAiABKAQSEwoLZXZpY3RlZF9pZHMYAyABKAQSMwoQc2hvcnRlbmVkX3dpbmRvdxgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiKFAQoQQ29tcGFjdGlvblN0YXR1cxIUCgxjbGVhbl9vZmZzZXQYASABKAQSFQoNcGVuZGluZ19ieXRlcxgCIAEoBBIXCg9yZW1vdmVkX3JlY29yZHMYAyABKAQSEwoLZnJlZWRfYnl0ZXMYBCABKAQSFgoOZGVsZXRpb25fbWFya3MYBSABKAQiZwoSQ3JlYXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEisKCHNldHRpbmdzGAIgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEhUKDWthZmthX2NvbmZpZ3MYAyADKAkiNwoTQ3JlYXRlVG9waWNSZXNwb25zZRIgCgV0b3BpYxgBIAEoCzIRLnByb2dsb2cudjEuVG9waWMicgoPR2V0VG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEjAKC2NvbnNpc3RlbmN5GAIgASgOMhsucHJvZ2xvZy52MS5SZWFkQ29uc2lzdGVuY3kSHgoSaW5jbHVkZV9wYXJ0aXRpb25zGAMgASgIQgIYASKOAQoQR2V0VG9waWNSZXNwb25zZRIgCgV0b3BpYxgBIAEoCzIRLnByb2dsb2cudjEuVG9waWMSJwoGc3RhdHVzGAIgASgLMhcucHJvZ2xvZy52MS5Ub3BpY1N0YXR1cxIvCgpwYXJ0aXRpb25zGAMgAygLMhsucHJvZ2xvZy52MS5QYXJ0aXRpb25TdGF0dXMiTwoRTGlzdFRvcGljc1JlcXVlc3QSEQoJcGFnZV9zaXplGAEgASgFEhIKCnBhZ2VfdG9rZW4YAiABKAkSEwoLbmFtZV9wcmVmaXgYAyABKAkiUAoSTGlzdFRvcGljc1Jlc3BvbnNlEiEKBnRvcGljcxgBIAMoCzIRLnByb2dsb2cudjEuVG9waWMSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIpgBChJVcGRhdGVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSKwoIc2V0dGluZ3MYAiABKAsyGS5wcm9nbG9nLnYxLlRvcGljU2V0dGluZ3MSLwoLdXBkYXRlX21hc2sYAyABKAsyGi5nb29nbGUucHJvdG9idWYuRmllbGRNYXNrEhUKDWthZmthX2NvbmZpZ3MYBCADKAkiNwoTVXBkYXRlVG9waWNSZXNwb25zZRIgCgV0b3BpYxgBIAEoCzIRLnByb2dsb2cudjEuVG9waWMigAEKFEFkZFBhcnRpdGlvbnNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhIKCnBhcnRpdGlvbnMYAiABKA0SLgoMcGFydGl0aW9uaW5nGAMgASgOMhgucHJvZ2xvZy52MS5QYXJ0aXRpb25pbmcSFQoNdmFsaWRhdGVfb25seRgEIAEoCCI0ChVBZGRQYXJ0aXRpb25zUmVzcG9uc2USGwoTcHJldmlvdXNfcGFydGl0aW9ucxgBIAEoDSI1ChJEZWxldGVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQiNAoTRGVsZXRlVG9waWNSZXNwb25zZRIdChV1bmFyY2hpdmVkX3BhcnRpdGlvbnMYASADKAkiiAEKEFRyaW1Ub3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSFQoNYmVmb3JlX29mZnNldBgCIAEoBBIQCgh0b3BpY19pZBgDIAEoBBIiChVwcmV2aWV3X2JlZm9yZV9vZmZzZXQYBCABKARIAIgBAUIYChZfcHJldmlld19iZWZvcmVfb2Zmc2V0IlUKEVRyaW1Ub3BpY1Jlc3BvbnNlEhQKDGZpcnN0X29mZnNldBgBIAEoBBIZCgxkcm9wcGVkX2pvYnMYAiABKARIAIgBAUIPCg1fZHJvcHBlZF9qb2JzIlsKF0VyYXNlRGVsZXRlZEtleXNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEgsKA2tleRgDIAEoDBISCgprZXlfcHJlZml4GAQgASgMIhoKGEVyYXNlRGVsZXRlZEtleXNSZXNwb25zZSKUAQoRRmluZE9mZnNldFJlcXVlc3QSDQoFdG9waWMYASABKAkSFgoMbGFzdF9yZWNvcmRzGAMgASgESAASHQoTYXBwZW5kX3RpbWVfdW5peF91cxgEIAEoA0gAEjAKC2NvbnNpc3RlbmN5GAUgASgOMhsucHJvZ2xvZy52MS5SZWFkQ29uc2lzdGVuY3lCBwoFc3RhcnQiigEKEkZpbmRPZmZzZXRSZXNwb25zZRIOCgZvZmZzZXQYASABKAQSFAoMZmlyc3Rfb2Zmc2V0GAIgASgEEhMKC25leHRfb2Zmc2V0GAMgASgEEhAKCHRvcGljX2lkGAQgASgEEhQKDGNsZWFuX29mZnNldBgFIAEoBBIRCgloZWxkX2JhY2sYBiABKAgiNAoQR2V0U2NoZW1hUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIRCglzY2hlbWFfaWQYAiABKAUiPgoRR2V0U2NoZW1hUmVzcG9uc2USKQoGc2NoZW1hGAEgASgLMhkucHJvZ2xvZy52MS5SZWdpc3RyeUVudHJ5Ij8KDVJlZ2lzdHJ5RW50cnkSDAoEdHlwZRgBIAEoCRIMCgR0ZXh0GAIgASgJEhIKCnJlZmVyZW5jZXMYAyADKAkqdgoMS2V5SW5kZXhNb2RlEh4KGktFWV9JTkRFWF9NT0RFX1VOU1BFQ0lGSUVEEAASFwoTS0VZX0lOREVYX01PREVfQVVUTxABEhUKEUtFWV9JTkRFWF9NT0RFX09OEAISFgoSS0VZX0lOREVYX01PREVfT0ZGEAMqWwoMUGFydGl0aW9uaW5nEhwKGFBBUlRJVElPTklOR19VTlNQRUNJRklFRBAAEhQKEFBBUlRJVElPTklOR19LRVkQARIXChNQQVJUSVRJT05JTkdfQ0xJRU5UEAIq5QEKDktleUVyYXN1cmVXYWl0EiAKHEtFWV9FUkFTVVJFX1dBSVRfVU5TUEVDSUZJRUQQABIcChhLRVlfRVJBU1VSRV9XQUlUX05PVEhJTkcQARIaChZLRVlfRVJBU1VSRV9XQUlUX0lOREVYEAISHQoZS0VZX0VSQVNVUkVfV0FJVF9EVUVfVElNRRADEiAKHEtFWV9FUkFTVVJFX1dBSVRfVFJBTlNBQ1RJT04QBBIcChhLRVlfRVJBU1VSRV9XQUlUX0FSQ0hJVkUQBRIYChRLRVlfRVJBU1VSRV9XQUlUX0pPQhAGMssGCgxUb3BpY1NlcnZpY2USTgoLQ3JlYXRlVG9waWMSHi5wcm9nbG9nLnYxLkNyZWF0ZVRvcGljUmVxdWVzdBofLnByb2dsb2cudjEuQ3JlYXRlVG9waWNSZXNwb25zZRJKCghHZXRUb3BpYxIbLnByb2dsb2cudjEuR2V0VG9waWNSZXF1ZXN0GhwucHJvZ2xvZy52MS5HZXRUb3BpY1Jlc3BvbnNlIgOQAgESUAoKTGlzdFRvcGljcxIdLnByb2dsb2cudjEuTGlzdFRvcGljc1JlcXVlc3QaHi5wcm9nbG9nLnYxLkxpc3RUb3BpY3NSZXNwb25zZSIDkAIBEk4KC1VwZGF0ZVRvcGljEh4ucHJvZ2xvZy52MS5VcGRhdGVUb3BpY1JlcXVlc3QaHy5wcm9nbG9nLnYxLlVwZGF0ZVRvcGljUmVzcG9uc2USWQoNQWRkUGFydGl0aW9ucxIgLnByb2dsb2cudjEuQWRkUGFydGl0aW9uc1JlcXVlc3QaIS5wcm9nbG9nLnYxLkFkZFBhcnRpdGlvbnNSZXNwb25zZSIDkAICEk4KC0RlbGV0ZVRvcGljEh4ucHJvZ2xvZy52MS5EZWxldGVUb3BpY1JlcXVlc3QaHy5wcm9nbG9nLnYxLkRlbGV0ZVRvcGljUmVzcG9uc2USTQoJVHJpbVRvcGljEhwucHJvZ2xvZy52MS5UcmltVG9waWNSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5UcmltVG9waWNSZXNwb25zZSIDkAICEmIKEEVyYXNlRGVsZXRlZEtleXMSIy5wcm9nbG9nLnYxLkVyYXNlRGVsZXRlZEtleXNSZXF1ZXN0GiQucHJvZ2xvZy52MS5FcmFzZURlbGV0ZWRLZXlzUmVzcG9uc2UiA5ACAhJQCgpGaW5kT2Zmc2V0Eh0ucHJvZ2xvZy52MS5GaW5kT2Zmc2V0UmVxdWVzdBoeLnByb2dsb2cudjEuRmluZE9mZnNldFJlc3BvbnNlIgOQAgESTQoJR2V0U2NoZW1hEhwucHJvZ2xvZy52MS5HZXRTY2hlbWFSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5HZXRTY2hlbWFSZXNwb25zZSIDkAIBQgJQAWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
+  fileDesc("Ch5wcm9nbG9nL3YxL3RvcGljX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEizQEKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIVCg1rYWZrYV9jb25maWdzGAYgAygJIo0JCg1Ub3BpY1NldHRpbmdzEh0KEG1heF9yZWNvcmRfYnl0ZXMYASABKA1IAIgBARIeChFtYXhfc2VnbWVudF9ieXRlcxgCIAEoDUgBiAEBEiAKE21heF9zZWdtZW50X3JlY29yZHMYAyABKA1IAogBARIwCg1yZXRlbnRpb25fYWdlGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhwKD3JldGVudGlvbl9ieXRlcxgFIAEoBEgDiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgGIAEoDUgEiAEBEiQKF2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzGA0gASgNSAWIAQESFwoKY29tcGFjdGlvbhgIIAEoCEgGiAEBEjUKEmNvbXBhY3Rpb25fbWluX2xhZxgOIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJjb21wYWN0aW9uX21heF9sYWcYDyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNQoSZGVsZXRpb25fcmV0ZW50aW9uGBAgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjcKFGRlZHVwbGljYXRpb25fd2luZG93GBEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDHN0YW1wX3dyaXRlchgSIAEoCEgHiAEBEiwKCW1heF9kZWxheRgTIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIXCgpwYXJ0aXRpb25zGBQgASgNSAiIAQESMwoMcGFydGl0aW9uaW5nGBUgASgOMhgucHJvZ2xvZy52MS5QYXJ0aXRpb25pbmdICYgBARIYCgtjb21wcmVzc2lvbhgWIAEoCEgKiAEBEhkKDHRyYW5zYWN0aW9ucxgXIAEoCEgLiAEBEjAKCWtleV9pbmRleBgYIAEoDjIYLnByb2dsb2cudjEuS2V5SW5kZXhNb2RlSAyIAQESHQoQcHJlZml4X2RlbGltaXRlchgZIAEoCUgNiAEBEh8KEmVyYXNlX2RlbGV0ZWRfa2V5cxgaIAEoCEgOiAEBEioKB2tleV90dGwYGyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb25CEwoRX21heF9yZWNvcmRfYnl0ZXNCFAoSX21heF9zZWdtZW50X2J5dGVzQhYKFF9tYXhfc2VnbWVudF9yZWNvcmRzQhIKEF9yZXRlbnRpb25fYnl0ZXNCFQoTX3JlcGxpY2F0aW9uX2ZhY3RvckIaChhfY29uZmxpY3Rfd2luZG93X3JlY29yZHNCDQoLX2NvbXBhY3Rpb25CDwoNX3N0YW1wX3dyaXRlckINCgtfcGFydGl0aW9uc0IPCg1fcGFydGl0aW9uaW5nQg4KDF9jb21wcmVzc2lvbkIPCg1fdHJhbnNhY3Rpb25zQgwKCl9rZXlfaW5kZXhCEwoRX3ByZWZpeF9kZWxpbWl0ZXJCFQoTX2VyYXNlX2RlbGV0ZWRfa2V5cyJ1Cg9QYXJ0aXRpb25TdGF0dXMSEQoJcGFydGl0aW9uGAEgASgNEicKBnN0YXR1cxgCIAEoCzIXLnByb2dsb2cudjEuVG9waWNTdGF0dXMSDQoFZXJyb3IYAyABKAkSFwoPc2V0dGluZ3NfZGlmZmVyGAQgASgIIpIECgtUb3BpY1N0YXR1cxIUCgxmaXJzdF9vZmZzZXQYASABKAQSEwoLbmV4dF9vZmZzZXQYAiABKAQSEgoKZGlza19ieXRlcxgDIAEoBBIlChhsYXN0X2FwcGVuZF90aW1lX3VuaXhfdXMYBCABKANIAIgBARImCgZsZWFkZXIYBSABKAsyFi5wcm9nbG9nLnYxLkxlYWRlckhpbnQSMAoKY29tcGFjdGlvbhgGIAEoCzIcLnByb2dsb2cudjEuQ29tcGFjdGlvblN0YXR1cxI2Cg1kZWR1cGxpY2F0aW9uGAcgASgLMh8ucHJvZ2xvZy52MS5EZWR1cGxpY2F0aW9uU3RhdHVzEhkKEWhhc19hcmNoaXZlZF9uYW1lGAggASgIEj0KFGFyY2hpdmVfdmVyaWZpY2F0aW9uGAkgASgLMh8ucHJvZ2xvZy52MS5BcmNoaXZlVmVyaWZpY2F0aW9uEjkKEW9wZW5fdHJhbnNhY3Rpb25zGAsgASgLMh4ucHJvZ2xvZy52MS5UcmFuc2FjdGlvblN1bW1hcnkSMQoLa2V5X2VyYXN1cmUYDCABKAsyHC5wcm9nbG9nLnYxLktleUVyYXN1cmVTdGF0dXMSJgoFc3BsaXQYDSABKAsyFy5wcm9nbG9nLnYxLlNwbGl0U3RhdHVzQhsKGV9sYXN0X2FwcGVuZF90aW1lX3VuaXhfdXMiZAoLU3BsaXRTdGF0dXMSDwoHcHJ1bmluZxgBIAEoCBIYChBhd2FpdGVkX291dGNvbWVzGAIgASgNEioKCHJlcGxpY2FzGAMgAygLMhgucHJvZ2xvZy52MS5TcGxpdFJlcGxpY2EiTwoMU3BsaXRSZXBsaWNhEhEKCXNlcnZlcl9pZBgBIAEoCRIaCg1wZW5kaW5nX2J5dGVzGAIgASgESACIAQFCEAoOX3BlbmRpbmdfYnl0ZXMirwIKEEtleUVyYXN1cmVTdGF0dXMSFQoNZXJhc2VkX29mZnNldBgBIAEoBBIfChJ3YWl0aW5nX3RvbWJzdG9uZXMYAiABKA1IAIgBARIvCgt3YWl0aW5nX2ZvchgDIAEoDjIaLnByb2dsb2cudjEuS2V5RXJhc3VyZVdhaXQSHQoQZHVlX3RpbWVfdW5peF91cxgEIAEoA0gBiAEBEhkKEXJld3JpdGluZ19zZXJ2ZXJzGAUgAygJEjIKD3VuZmluaXNoZWRfam9icxgGIAMoCzIZLnByb2dsb2cudjEuVW5maW5pc2hlZEpvYhIYChBrZWVwc190b21ic3RvbmVzGAcgASgIQhUKE193YWl0aW5nX3RvbWJzdG9uZXNCEwoRX2R1ZV90aW1lX3VuaXhfdXMiLgoNVW5maW5pc2hlZEpvYhINCgVncm91cBgBIAEoCRIOCgZqb2JfaWQYAiABKAkibQoSVHJhbnNhY3Rpb25TdW1tYXJ5Eg0KBWNvdW50GAEgASgNEi0KCm9sZGVzdF9hZ2UYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SGQoRaGVsZF9iYWNrX3JlY29yZHMYAyABKAQiwQEKE0FyY2hpdmVWZXJpZmljYXRpb24SDQoFa25vd24YASABKAgSIAoTdmVyaWZ5X3RpbWVfdW5peF91cxgCIAEoA0gAiAEBEhcKD2RhbWFnZWRfb2JqZWN0cxgDIAEoDRIWCg5hZmZlY3RzX2xhdGVzdBgEIAEoCBIwCg5kYW1hZ2VkX3JhbmdlcxgFIAMoCzIYLnByb2dsb2cudjEuRGFtYWdlZFJhbmdlQhYKFF92ZXJpZnlfdGltZV91bml4X3VzIjgKDERhbWFnZWRSYW5nZRIUCgxmaXJzdF9vZmZzZXQYASABKAQSEgoKZW5kX29mZnNldBgCIAEoBCJ9ChNEZWR1cGxpY2F0aW9uU3RhdHVzEgsKA2lkcxgBIAEoBBIPCgdtYXhfaWRzGAIgASgEEhMKC2V2aWN0ZWRfaWRzGAMgASgEEjMKEHNob3J0ZW5lZF93aW5kb3cYBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24ihQEKEENvbXBhY3Rpb25TdGF0dXMSFAoMY2xlYW5fb2Zmc2V0GAEgASgEEhUKDXBlbmRpbmdfYnl0ZXMYAiABKAQSFwoPcmVtb3ZlZF9yZWNvcmRzGAMgASgEEhMKC2ZyZWVkX2J5dGVzGAQgASgEEhYKDmRlbGV0aW9uX21hcmtzGAUgASgEImcKEkNyZWF0ZVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIrCghzZXR0aW5ncxgCIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIVCg1rYWZrYV9jb25maWdzGAMgAygJIjcKE0NyZWF0ZVRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljInIKD0dldFRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIwCgtjb25zaXN0ZW5jeRgCIAEoDjIbLnByb2dsb2cudjEuUmVhZENvbnNpc3RlbmN5Eh4KEmluY2x1ZGVfcGFydGl0aW9ucxgDIAEoCEICGAEijgEKEEdldFRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljEicKBnN0YXR1cxgCIAEoCzIXLnByb2dsb2cudjEuVG9waWNTdGF0dXMSLwoKcGFydGl0aW9ucxgDIAMoCzIbLnByb2dsb2cudjEuUGFydGl0aW9uU3RhdHVzIk8KEUxpc3RUb3BpY3NSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEhMKC25hbWVfcHJlZml4GAMgASgJIlAKEkxpc3RUb3BpY3NSZXNwb25zZRIhCgZ0b3BpY3MYASADKAsyES5wcm9nbG9nLnYxLlRvcGljEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSKYAQoSVXBkYXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEisKCHNldHRpbmdzGAIgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEi8KC3VwZGF0ZV9tYXNrGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLkZpZWxkTWFzaxIVCg1rYWZrYV9jb25maWdzGAQgAygJIjcKE1VwZGF0ZVRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljIoABChRBZGRQYXJ0aXRpb25zUmVxdWVzdBINCgV0b3BpYxgBIAEoCRISCgpwYXJ0aXRpb25zGAIgASgNEi4KDHBhcnRpdGlvbmluZxgDIAEoDjIYLnByb2dsb2cudjEuUGFydGl0aW9uaW5nEhUKDXZhbGlkYXRlX29ubHkYBCABKAgiNAoVQWRkUGFydGl0aW9uc1Jlc3BvbnNlEhsKE3ByZXZpb3VzX3BhcnRpdGlvbnMYASABKA0iNQoSRGVsZXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEIjQKE0RlbGV0ZVRvcGljUmVzcG9uc2USHQoVdW5hcmNoaXZlZF9wYXJ0aXRpb25zGAEgAygJIogBChBUcmltVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhUKDWJlZm9yZV9vZmZzZXQYAiABKAQSEAoIdG9waWNfaWQYAyABKAQSIgoVcHJldmlld19iZWZvcmVfb2Zmc2V0GAQgASgESACIAQFCGAoWX3ByZXZpZXdfYmVmb3JlX29mZnNldCJVChFUcmltVG9waWNSZXNwb25zZRIUCgxmaXJzdF9vZmZzZXQYASABKAQSGQoMZHJvcHBlZF9qb2JzGAIgASgESACIAQFCDwoNX2Ryb3BwZWRfam9icyJbChdFcmFzZURlbGV0ZWRLZXlzUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBILCgNrZXkYAyABKAwSEgoKa2V5X3ByZWZpeBgEIAEoDCIaChhFcmFzZURlbGV0ZWRLZXlzUmVzcG9uc2UilAEKEUZpbmRPZmZzZXRSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhYKDGxhc3RfcmVjb3JkcxgDIAEoBEgAEh0KE2FwcGVuZF90aW1lX3VuaXhfdXMYBCABKANIABIwCgtjb25zaXN0ZW5jeRgFIAEoDjIbLnByb2dsb2cudjEuUmVhZENvbnNpc3RlbmN5QgcKBXN0YXJ0IooBChJGaW5kT2Zmc2V0UmVzcG9uc2USDgoGb2Zmc2V0GAEgASgEEhQKDGZpcnN0X29mZnNldBgCIAEoBBITCgtuZXh0X29mZnNldBgDIAEoBBIQCgh0b3BpY19pZBgEIAEoBBIUCgxjbGVhbl9vZmZzZXQYBSABKAQSEQoJaGVsZF9iYWNrGAYgASgIIjQKEEdldFNjaGVtYVJlcXVlc3QSDQoFdG9waWMYASABKAkSEQoJc2NoZW1hX2lkGAIgASgFIj4KEUdldFNjaGVtYVJlc3BvbnNlEikKBnNjaGVtYRgBIAEoCzIZLnByb2dsb2cudjEuUmVnaXN0cnlFbnRyeSI/Cg1SZWdpc3RyeUVudHJ5EgwKBHR5cGUYASABKAkSDAoEdGV4dBgCIAEoCRISCgpyZWZlcmVuY2VzGAMgAygJKnYKDEtleUluZGV4TW9kZRIeChpLRVlfSU5ERVhfTU9ERV9VTlNQRUNJRklFRBAAEhcKE0tFWV9JTkRFWF9NT0RFX0FVVE8QARIVChFLRVlfSU5ERVhfTU9ERV9PThACEhYKEktFWV9JTkRFWF9NT0RFX09GRhADKlsKDFBhcnRpdGlvbmluZxIcChhQQVJUSVRJT05JTkdfVU5TUEVDSUZJRUQQABIUChBQQVJUSVRJT05JTkdfS0VZEAESFwoTUEFSVElUSU9OSU5HX0NMSUVOVBACKuUBCg5LZXlFcmFzdXJlV2FpdBIgChxLRVlfRVJBU1VSRV9XQUlUX1VOU1BFQ0lGSUVEEAASHAoYS0VZX0VSQVNVUkVfV0FJVF9OT1RISU5HEAESGgoWS0VZX0VSQVNVUkVfV0FJVF9JTkRFWBACEh0KGUtFWV9FUkFTVVJFX1dBSVRfRFVFX1RJTUUQAxIgChxLRVlfRVJBU1VSRV9XQUlUX1RSQU5TQUNUSU9OEAQSHAoYS0VZX0VSQVNVUkVfV0FJVF9BUkNISVZFEAUSGAoUS0VZX0VSQVNVUkVfV0FJVF9KT0IQBjLLBgoMVG9waWNTZXJ2aWNlEk4KC0NyZWF0ZVRvcGljEh4ucHJvZ2xvZy52MS5DcmVhdGVUb3BpY1JlcXVlc3QaHy5wcm9nbG9nLnYxLkNyZWF0ZVRvcGljUmVzcG9uc2USSgoIR2V0VG9waWMSGy5wcm9nbG9nLnYxLkdldFRvcGljUmVxdWVzdBocLnByb2dsb2cudjEuR2V0VG9waWNSZXNwb25zZSIDkAIBElAKCkxpc3RUb3BpY3MSHS5wcm9nbG9nLnYxLkxpc3RUb3BpY3NSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5MaXN0VG9waWNzUmVzcG9uc2UiA5ACARJOCgtVcGRhdGVUb3BpYxIeLnByb2dsb2cudjEuVXBkYXRlVG9waWNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5VcGRhdGVUb3BpY1Jlc3BvbnNlElkKDUFkZFBhcnRpdGlvbnMSIC5wcm9nbG9nLnYxLkFkZFBhcnRpdGlvbnNSZXF1ZXN0GiEucHJvZ2xvZy52MS5BZGRQYXJ0aXRpb25zUmVzcG9uc2UiA5ACAhJOCgtEZWxldGVUb3BpYxIeLnByb2dsb2cudjEuRGVsZXRlVG9waWNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5EZWxldGVUb3BpY1Jlc3BvbnNlEk0KCVRyaW1Ub3BpYxIcLnByb2dsb2cudjEuVHJpbVRvcGljUmVxdWVzdBodLnByb2dsb2cudjEuVHJpbVRvcGljUmVzcG9uc2UiA5ACAhJiChBFcmFzZURlbGV0ZWRLZXlzEiMucHJvZ2xvZy52MS5FcmFzZURlbGV0ZWRLZXlzUmVxdWVzdBokLnByb2dsb2cudjEuRXJhc2VEZWxldGVkS2V5c1Jlc3BvbnNlIgOQAgISUAoKRmluZE9mZnNldBIdLnByb2dsb2cudjEuRmluZE9mZnNldFJlcXVlc3QaHi5wcm9nbG9nLnYxLkZpbmRPZmZzZXRSZXNwb25zZSIDkAIBEk0KCUdldFNjaGVtYRIcLnByb2dsb2cudjEuR2V0U2NoZW1hUmVxdWVzdBodLnByb2dsb2cudjEuR2V0U2NoZW1hUmVzcG9uc2UiA5ACAUICUAFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
 
 /**
  * Topic describes a topic as recorded in the cluster metadata.
@@ -416,6 +416,13 @@ export type TopicStatus = Message<"proglog.v1.TopicStatus"> & {
    * @generated from field: proglog.v1.KeyErasureStatus key_erasure = 12;
    */
   keyErasure?: KeyErasureStatus | undefined;
+
+  /**
+   * Set until the partition's last split has finished. It serves requests meanwhile.
+   *
+   * @generated from field: proglog.v1.SplitStatus split = 13;
+   */
+  split?: SplitStatus | undefined;
 };
 
 /**
@@ -424,6 +431,71 @@ export type TopicStatus = Message<"proglog.v1.TopicStatus"> & {
  */
 export const TopicStatusSchema: GenMessage<TopicStatus> = /*@__PURE__*/
   messageDesc(file_proglog_v1_topic_service, 3);
+
+/**
+ * SplitStatus says what remains to be done for the split of one partition.
+ *
+ * @generated from message proglog.v1.SplitStatus
+ */
+export type SplitStatus = Message<"proglog.v1.SplitStatus"> & {
+  /**
+   * The partition is dropping the jobs of other partitions. Deliveries wait for this.
+   *
+   * @generated from field: bool pruning = 1;
+   */
+  pruning: boolean;
+
+  /**
+   * Number of jobs and transactions that were running at the split, and whose outcomes have not
+   * reached all partitions.
+   *
+   * @generated from field: uint32 awaited_outcomes = 2;
+   */
+  awaitedOutcomes: number;
+
+  /**
+   * The replicas whose files may still have the records of other partitions.
+   *
+   * @generated from field: repeated proglog.v1.SplitReplica replicas = 3;
+   */
+  replicas: SplitReplica[];
+};
+
+/**
+ * Describes the message proglog.v1.SplitStatus.
+ * Use `create(SplitStatusSchema)` to create a new message.
+ */
+export const SplitStatusSchema: GenMessage<SplitStatus> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_topic_service, 4);
+
+/**
+ * SplitReplica is a replica that has not finished a split.
+ *
+ * @generated from message proglog.v1.SplitReplica
+ */
+export type SplitReplica = Message<"proglog.v1.SplitReplica"> & {
+  /**
+   * ID of its server.
+   *
+   * @generated from field: string server_id = 1;
+   */
+  serverId: string;
+
+  /**
+   * Size of the files that it has yet to rewrite. Not set if the server has not answered, or does
+   * not have the replica yet.
+   *
+   * @generated from field: optional uint64 pending_bytes = 2;
+   */
+  pendingBytes?: bigint | undefined;
+};
+
+/**
+ * Describes the message proglog.v1.SplitReplica.
+ * Use `create(SplitReplicaSchema)` to create a new message.
+ */
+export const SplitReplicaSchema: GenMessage<SplitReplica> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_topic_service, 5);
 
 /**
  * KeyErasureStatus describes what remains of the deleted keys of a partition. Nothing remains
@@ -490,7 +562,7 @@ export type KeyErasureStatus = Message<"proglog.v1.KeyErasureStatus"> & {
  * Use `create(KeyErasureStatusSchema)` to create a new message.
  */
 export const KeyErasureStatusSchema: GenMessage<KeyErasureStatus> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 4);
+  messageDesc(file_proglog_v1_topic_service, 6);
 
 /**
  * UnfinishedJob is a job that must run or be canceled before its key can be erased.
@@ -518,7 +590,7 @@ export type UnfinishedJob = Message<"proglog.v1.UnfinishedJob"> & {
  * Use `create(UnfinishedJobSchema)` to create a new message.
  */
 export const UnfinishedJobSchema: GenMessage<UnfinishedJob> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 5);
+  messageDesc(file_proglog_v1_topic_service, 7);
 
 /**
  * TransactionSummary describes the open transactions of a partition.
@@ -553,7 +625,7 @@ export type TransactionSummary = Message<"proglog.v1.TransactionSummary"> & {
  * Use `create(TransactionSummarySchema)` to create a new message.
  */
 export const TransactionSummarySchema: GenMessage<TransactionSummary> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 6);
+  messageDesc(file_proglog_v1_topic_service, 8);
 
 /**
  * ArchiveVerification describes what the servers have found by reading a topic's archive back.
@@ -604,7 +676,7 @@ export type ArchiveVerification = Message<"proglog.v1.ArchiveVerification"> & {
  * Use `create(ArchiveVerificationSchema)` to create a new message.
  */
 export const ArchiveVerificationSchema: GenMessage<ArchiveVerification> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 7);
+  messageDesc(file_proglog_v1_topic_service, 9);
 
 /**
  * DamagedRange is the range of offsets of a damaged object in the archive.
@@ -632,7 +704,7 @@ export type DamagedRange = Message<"proglog.v1.DamagedRange"> & {
  * Use `create(DamagedRangeSchema)` to create a new message.
  */
 export const DamagedRangeSchema: GenMessage<DamagedRange> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 8);
+  messageDesc(file_proglog_v1_topic_service, 10);
 
 /**
  * DeduplicationStatus describes the record IDs that a topic remembers.
@@ -676,7 +748,7 @@ export type DeduplicationStatus = Message<"proglog.v1.DeduplicationStatus"> & {
  * Use `create(DeduplicationStatusSchema)` to create a new message.
  */
 export const DeduplicationStatusSchema: GenMessage<DeduplicationStatus> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 9);
+  messageDesc(file_proglog_v1_topic_service, 11);
 
 /**
  * CompactionStatus describes the progress of compaction on the responding replica.
@@ -726,7 +798,7 @@ export type CompactionStatus = Message<"proglog.v1.CompactionStatus"> & {
  * Use `create(CompactionStatusSchema)` to create a new message.
  */
 export const CompactionStatusSchema: GenMessage<CompactionStatus> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 10);
+  messageDesc(file_proglog_v1_topic_service, 12);
 
 /**
  * Request message for TopicService.CreateTopic.
@@ -762,7 +834,7 @@ export type CreateTopicRequest = Message<"proglog.v1.CreateTopicRequest"> & {
  * Use `create(CreateTopicRequestSchema)` to create a new message.
  */
 export const CreateTopicRequestSchema: GenMessage<CreateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 11);
+  messageDesc(file_proglog_v1_topic_service, 13);
 
 /**
  * Response message for TopicService.CreateTopic.
@@ -783,7 +855,7 @@ export type CreateTopicResponse = Message<"proglog.v1.CreateTopicResponse"> & {
  * Use `create(CreateTopicResponseSchema)` to create a new message.
  */
 export const CreateTopicResponseSchema: GenMessage<CreateTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 12);
+  messageDesc(file_proglog_v1_topic_service, 14);
 
 /**
  * Request message for TopicService.GetTopic.
@@ -819,7 +891,7 @@ export type GetTopicRequest = Message<"proglog.v1.GetTopicRequest"> & {
  * Use `create(GetTopicRequestSchema)` to create a new message.
  */
 export const GetTopicRequestSchema: GenMessage<GetTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 13);
+  messageDesc(file_proglog_v1_topic_service, 15);
 
 /**
  * Response message for TopicService.GetTopic.
@@ -854,7 +926,7 @@ export type GetTopicResponse = Message<"proglog.v1.GetTopicResponse"> & {
  * Use `create(GetTopicResponseSchema)` to create a new message.
  */
 export const GetTopicResponseSchema: GenMessage<GetTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 14);
+  messageDesc(file_proglog_v1_topic_service, 16);
 
 /**
  * Request message for TopicService.ListTopics.
@@ -892,7 +964,7 @@ export type ListTopicsRequest = Message<"proglog.v1.ListTopicsRequest"> & {
  * Use `create(ListTopicsRequestSchema)` to create a new message.
  */
 export const ListTopicsRequestSchema: GenMessage<ListTopicsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 15);
+  messageDesc(file_proglog_v1_topic_service, 17);
 
 /**
  * Response message for TopicService.ListTopics.
@@ -920,7 +992,7 @@ export type ListTopicsResponse = Message<"proglog.v1.ListTopicsResponse"> & {
  * Use `create(ListTopicsResponseSchema)` to create a new message.
  */
 export const ListTopicsResponseSchema: GenMessage<ListTopicsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 16);
+  messageDesc(file_proglog_v1_topic_service, 18);
 
 /**
  * Request message for TopicService.UpdateTopic.
@@ -965,7 +1037,7 @@ export type UpdateTopicRequest = Message<"proglog.v1.UpdateTopicRequest"> & {
  * Use `create(UpdateTopicRequestSchema)` to create a new message.
  */
 export const UpdateTopicRequestSchema: GenMessage<UpdateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 17);
+  messageDesc(file_proglog_v1_topic_service, 19);
 
 /**
  * Response message for TopicService.UpdateTopic.
@@ -986,7 +1058,7 @@ export type UpdateTopicResponse = Message<"proglog.v1.UpdateTopicResponse"> & {
  * Use `create(UpdateTopicResponseSchema)` to create a new message.
  */
 export const UpdateTopicResponseSchema: GenMessage<UpdateTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 18);
+  messageDesc(file_proglog_v1_topic_service, 20);
 
 /**
  * Request message for TopicService.AddPartitions.
@@ -1010,8 +1082,9 @@ export type AddPartitionsRequest = Message<"proglog.v1.AddPartitionsRequest"> & 
   partitions: number;
 
   /**
-   * Must be PARTITIONING_CLIENT if the topic has one partition, to confirm that the server
-   * will no longer find the partition of a key.
+   * With PARTITIONING_CLIENT, a topic with one partition is not split, and is partitioned by
+   * client from then on. A topic with several partitions keeps its rule, which this must match if
+   * it is set.
    *
    * @generated from field: proglog.v1.Partitioning partitioning = 3;
    */
@@ -1030,7 +1103,7 @@ export type AddPartitionsRequest = Message<"proglog.v1.AddPartitionsRequest"> & 
  * Use `create(AddPartitionsRequestSchema)` to create a new message.
  */
 export const AddPartitionsRequestSchema: GenMessage<AddPartitionsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 19);
+  messageDesc(file_proglog_v1_topic_service, 21);
 
 /**
  * Response message for TopicService.AddPartitions.
@@ -1051,7 +1124,7 @@ export type AddPartitionsResponse = Message<"proglog.v1.AddPartitionsResponse"> 
  * Use `create(AddPartitionsResponseSchema)` to create a new message.
  */
 export const AddPartitionsResponseSchema: GenMessage<AddPartitionsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 20);
+  messageDesc(file_proglog_v1_topic_service, 22);
 
 /**
  * Request message for TopicService.DeleteTopic.
@@ -1080,7 +1153,7 @@ export type DeleteTopicRequest = Message<"proglog.v1.DeleteTopicRequest"> & {
  * Use `create(DeleteTopicRequestSchema)` to create a new message.
  */
 export const DeleteTopicRequestSchema: GenMessage<DeleteTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 21);
+  messageDesc(file_proglog_v1_topic_service, 23);
 
 /**
  * Response message for TopicService.DeleteTopic.
@@ -1102,7 +1175,7 @@ export type DeleteTopicResponse = Message<"proglog.v1.DeleteTopicResponse"> & {
  * Use `create(DeleteTopicResponseSchema)` to create a new message.
  */
 export const DeleteTopicResponseSchema: GenMessage<DeleteTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 22);
+  messageDesc(file_proglog_v1_topic_service, 24);
 
 /**
  * Request message for TopicService.TrimTopic.
@@ -1146,7 +1219,7 @@ export type TrimTopicRequest = Message<"proglog.v1.TrimTopicRequest"> & {
  * Use `create(TrimTopicRequestSchema)` to create a new message.
  */
 export const TrimTopicRequestSchema: GenMessage<TrimTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 23);
+  messageDesc(file_proglog_v1_topic_service, 25);
 
 /**
  * Response message for TopicService.TrimTopic.
@@ -1177,7 +1250,7 @@ export type TrimTopicResponse = Message<"proglog.v1.TrimTopicResponse"> & {
  * Use `create(TrimTopicResponseSchema)` to create a new message.
  */
 export const TrimTopicResponseSchema: GenMessage<TrimTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 24);
+  messageDesc(file_proglog_v1_topic_service, 26);
 
 /**
  * Request message for TopicService.EraseDeletedKeys.
@@ -1219,7 +1292,7 @@ export type EraseDeletedKeysRequest = Message<"proglog.v1.EraseDeletedKeysReques
  * Use `create(EraseDeletedKeysRequestSchema)` to create a new message.
  */
 export const EraseDeletedKeysRequestSchema: GenMessage<EraseDeletedKeysRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 25);
+  messageDesc(file_proglog_v1_topic_service, 27);
 
 /**
  * Response message for TopicService.EraseDeletedKeys.
@@ -1234,7 +1307,7 @@ export type EraseDeletedKeysResponse = Message<"proglog.v1.EraseDeletedKeysRespo
  * Use `create(EraseDeletedKeysResponseSchema)` to create a new message.
  */
 export const EraseDeletedKeysResponseSchema: GenMessage<EraseDeletedKeysResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 26);
+  messageDesc(file_proglog_v1_topic_service, 28);
 
 /**
  * Request message for TopicService.FindOffset.
@@ -1289,7 +1362,7 @@ export type FindOffsetRequest = Message<"proglog.v1.FindOffsetRequest"> & {
  * Use `create(FindOffsetRequestSchema)` to create a new message.
  */
 export const FindOffsetRequestSchema: GenMessage<FindOffsetRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 27);
+  messageDesc(file_proglog_v1_topic_service, 29);
 
 /**
  * Response message for TopicService.FindOffset.
@@ -1348,7 +1421,7 @@ export type FindOffsetResponse = Message<"proglog.v1.FindOffsetResponse"> & {
  * Use `create(FindOffsetResponseSchema)` to create a new message.
  */
 export const FindOffsetResponseSchema: GenMessage<FindOffsetResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 28);
+  messageDesc(file_proglog_v1_topic_service, 30);
 
 /**
  * Request message for TopicService.GetSchema.
@@ -1376,7 +1449,7 @@ export type GetSchemaRequest = Message<"proglog.v1.GetSchemaRequest"> & {
  * Use `create(GetSchemaRequestSchema)` to create a new message.
  */
 export const GetSchemaRequestSchema: GenMessage<GetSchemaRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 29);
+  messageDesc(file_proglog_v1_topic_service, 31);
 
 /**
  * Response message for TopicService.GetSchema.
@@ -1397,7 +1470,7 @@ export type GetSchemaResponse = Message<"proglog.v1.GetSchemaResponse"> & {
  * Use `create(GetSchemaResponseSchema)` to create a new message.
  */
 export const GetSchemaResponseSchema: GenMessage<GetSchemaResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 30);
+  messageDesc(file_proglog_v1_topic_service, 32);
 
 /**
  * RegistryEntry is a schema with everything that is needed to decode its data.
@@ -1433,7 +1506,7 @@ export type RegistryEntry = Message<"proglog.v1.RegistryEntry"> & {
  * Use `create(RegistryEntrySchema)` to create a new message.
  */
 export const RegistryEntrySchema: GenMessage<RegistryEntry> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 31);
+  messageDesc(file_proglog_v1_topic_service, 33);
 
 /**
  * KeyIndexMode determines which partitions of a topic have a key index.
@@ -1667,15 +1740,20 @@ export const TopicService: GenService<{
     output: typeof UpdateTopicResponseSchema;
   },
   /**
-   * AddPartitions raises the number of partitions of a topic that is partitioned by client
-   * or has one partition. The new partitions have the topic's settings and consumer groups.
-   * The topic gets a new ID, and its existing partitions keep theirs. Requests with an earlier
-   * ID of the topic then fail with PARTITION_REQUIRED, whose metadata has that ID as
-   * `grownFrom`. It is safe to retry.
+   * AddPartitions raises the number of partitions of a topic. If the topic is partitioned by
+   * key or has one partition, each partition is split, and every key keeps its records and its
+   * guarantees. The call returns when the split has begun, and `TopicStatus.split` reports
+   * its progress. A topic that is partitioned by client gets empty partitions with its
+   * settings and consumer groups.
+   *
+   * The topic gets a new ID, and its existing partitions keep theirs. A request with an earlier
+   * ID of the topic that cannot continue fails with PARTITION_REQUIRED, whose metadata has that
+   * ID as `grownFrom`. It is safe to retry.
    *
    * Errors:
-   * - INVALID_ARGUMENT (SETTING_INVALID): the topic has more partitions, is partitioned by
-   *   key, or has a consumer group with total order.
+   * - INVALID_ARGUMENT (SETTING_INVALID): the topic has more partitions, has a consumer group
+   *   with total order, or would be split into a number that is no multiple of its own.
+   * - FAILED_PRECONDITION (SPLIT_BLOCKED): the split could not finish. Nothing was changed.
    * - FAILED_PRECONDITION (TOPIC_RESERVED): `default` cannot grow.
    *
    * @generated from rpc proglog.v1.TopicService.AddPartitions
