@@ -21,6 +21,7 @@ import {
   ERASED_NAME,
   indexName,
   joinPath,
+  parentOf,
   parseKeyFileName,
   parseSegmentFileName,
   type SeedName,
@@ -32,6 +33,7 @@ import {
   topicDir,
 } from "./layout.ts";
 
+const UNSHARING_NAME = "unsharing.tmp";
 const LINKS_SIDE_BY_SIDE = 8;
 
 /** These are replaced as a whole, and hold for the children too. */
@@ -137,6 +139,17 @@ export async function unlinkSegments(fs: FileSystem, dir: string): Promise<void>
   });
 }
 
+/** Replaces a file, which other partitions may share, by a copy; durable on return. A missing one stays missing. */
+export async function unshare(fs: FileSystem, path: string): Promise<void> {
+  if (!(await fs.exists(path))) return;
+  const dir = parentOf(path);
+  const temporary = joinPath(dir, UNSHARING_NAME);
+  await fs.remove(temporary);
+  await copy(fs, path, temporary);
+  await fs.rename(temporary, path);
+  await fs.syncDir(dir);
+}
+
 /** Whether the data directory supports hard links. Without them, a split copies the records while appends wait. */
 export async function hasHardLinks(fs: FileSystem): Promise<boolean> {
   const path = joinPath(topicDir(0), CHECKPOINT_NAME);
@@ -175,6 +188,10 @@ async function linkOrCopy(fs: FileSystem, from: string, to: string): Promise<voi
   } catch (error) {
     if (!cannotLink(error)) throw error;
   }
+  await copy(fs, from, to);
+}
+
+async function copy(fs: FileSystem, from: string, to: string): Promise<void> {
   const source = await fs.open(from, { mode: "read" });
   try {
     const target = await fs.open(to, { mode: "create-new" });

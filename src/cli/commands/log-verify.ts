@@ -11,11 +11,12 @@ import {
   type RemovedRun,
 } from "../../storage/frame.ts";
 import { compareIndex } from "../../storage/index-check.ts";
-import { joinPath, REDO_NAME, storeName, topicDir } from "../../storage/layout.ts";
+import { joinPath, REDO_NAME, SPLIT_NAME, storeName, topicDir } from "../../storage/layout.ts";
 import { Log } from "../../storage/log.ts";
 import { writeMarker } from "../../storage/quarantine.ts";
 import { finishRedo } from "../../storage/redo-file.ts";
 import { HEADER_BYTES, RECORD_BYTES_MAX } from "../../storage/scan.ts";
+import { unshare } from "../../storage/seed.ts";
 import { Segment } from "../../storage/segment.ts";
 import { ENTRY_BYTES, listSegmentFiles, type StoreSize } from "../../storage/segment-index.ts";
 import { rebuildIndex } from "../../storage/segment-repair.ts";
@@ -171,15 +172,30 @@ export async function* repairDirectory(
   const findings: Finding[] = [];
   const counts = { segments: 0, records: 0, bytes: 0 };
   for await (const finding of verifyDirectory(directory, counts)) findings.push(finding);
+  const unshared = new Set<string>();
   for (const finding of findings) {
     const { fix, topicId } = finding;
     const log = { fs, dir: topicId === undefined ? "" : topicDir(topicId) };
+    if (doesQuarantine && (fix?.kind === "frame" || fix?.kind === "rest"))
+      await unshareSegment(log, fix, unshared);
     let done: string | undefined;
     if (fix?.kind === "index" || fix?.kind === "tail") done = await mend(log, directory.kind, fix);
     else if (fix?.kind === "frame" && doesQuarantine) done = await quarantineFrame(log, fix);
     else if (fix?.kind === "rest" && doesQuarantine) done = await quarantineRest(log, fix);
     yield { finding, done };
   }
+}
+
+/** Another partition or a seed that shared the files would get the removed records without their quarantine. */
+async function unshareSegment(
+  log: LogDirectory,
+  { base, generation }: FrameFix | RestFix,
+  unshared: Set<string>,
+): Promise<void> {
+  const { store, index } = new Segment(log, base, generation);
+  if (unshared.has(store.path) || !(await log.fs.exists(joinPath(log.dir, SPLIT_NAME)))) return;
+  unshared.add(store.path);
+  for (const { path } of [store, index]) await unshare(log.fs, path);
 }
 
 async function mend(

@@ -225,6 +225,9 @@ const ANEW = "the server rebuilds it from the journal at the next start";
 const OUTCOMES_LOST =
   "it held the outcomes of transactions, so the server does not rebuild it from the records: see docs/operations/corruption.md";
 
+const SPLIT_LOST =
+  "it said which records a split has left in this partition, so the server does not rebuild it from the records: see docs/operations/corruption.md";
+
 interface JournalSummary extends JournalRecovery {
   /** Topics that the journal says are here. */
   readonly topicIds: readonly number[];
@@ -420,12 +423,15 @@ async function* verifyTopic(
   const isFirst = first !== undefined && first !== "damaged";
   const checkpoint = isFirst ? first : ((await readCheckpoint(fs, dir, RESTORING_NAME)) ?? first);
   const isKnown = checkpoint !== undefined && checkpoint !== "damaged";
+  const replica = journal?.replicas.find((record) => record.partitionId === topicId);
+  // The creation of the topic was cut short: `compareTopics` reports the directory.
+  const isUnused = journal !== undefined && journal.topicIds.length > 0 && replica === undefined;
+  const hasSplit = await fs.exists(joinPath(dir, SPLIT_NAME));
+  // The child of a split may have only some of its links then.
+  if (isUnused && hasSplit) return;
   if (!isKnown) {
-    const replica = journal?.replicas.find((record) => record.partitionId === topicId);
-    // The creation of the topic was cut short: `compareTopics` reports the directory.
-    const isUnused = journal !== undefined && journal.topicIds.length > 0 && replica === undefined;
     const usesTransactions = await fs.exists(joinPath(dir, TRANSACTIONS_NAME));
-    const what = `the checkpoint is ${checkpoint === undefined ? "missing" : "corrupt"}; ${usesTransactions ? OUTCOMES_LOST : withoutCheckpoint(topicId, replica)}`;
+    const what = `the checkpoint is ${checkpoint === undefined ? "missing" : "corrupt"}; ${usesTransactions ? OUTCOMES_LOST : withoutCheckpoint(topicId, replica, hasSplit)}`;
     const file = `${dir}/${CHECKPOINT_NAME}`;
     // A power cut can leave a new topic like this.
     const severity =
@@ -446,8 +452,13 @@ function isAllJournalled(replica: ReplicaRecord | undefined): boolean {
   return replica !== undefined && replica.snapshotIndex <= FIRST_INDEX;
 }
 
-function withoutCheckpoint(topicId: number, replica: ReplicaRecord | undefined): string {
+function withoutCheckpoint(
+  topicId: number,
+  replica: ReplicaRecord | undefined,
+  hasSplit: boolean,
+): string {
   if (isAllJournalled(replica)) return ANEW;
+  if (hasSplit) return SPLIT_LOST;
   if (topicId === CATALOGUE_PARTITION_ID) {
     return "the server cannot start without it. Restore it from a backup, or import the topic directories into a new server";
   }

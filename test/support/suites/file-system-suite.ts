@@ -93,6 +93,20 @@ const REFUSALS: Readonly<Record<string, FileSystemCase>> = {
     assert.equal(await getText(fs, "full/a"), "y");
   },
 
+  "link() gives a file a second name, which outlasts the first": async (fs) => {
+    await putText(fs, "a", "old");
+    await fs.makeDir("dir");
+    await fs.link("a", "dir/b");
+    await rejectsWith("EEXIST", fs.link("a", "dir/b"));
+    await rejectsWith("ENOENT", fs.link("missing", "c"));
+    await withFile(fs.open("a", { mode: "write" }), async (file) => {
+      await file.write([bytes("new")], toPosition(0));
+      await fs.remove("a");
+      assert.equal(await file.hasName(), true);
+    });
+    assert.equal(await getText(fs, "dir/b"), "new");
+  },
+
   "remove() of a directory rejects and leaves it": async (fs) => {
     await fs.makeDir("dir");
     await assert.rejects(fs.remove("dir"));
