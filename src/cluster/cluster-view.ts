@@ -252,6 +252,14 @@ export interface PartitionAddress {
   readonly isByKey?: boolean | undefined;
 }
 
+/** A partition, and those from which it was split. */
+export interface Ancestry {
+  /** Oldest first. */
+  readonly ids: readonly number[];
+  /** Of the oldest. */
+  readonly createTimeUs: number;
+}
+
 /** Which replicas can serve a call on a topic. */
 export type TopicNeed =
   /** Writes, and reads that must see everything acknowledged: the topic's leader. */
@@ -399,8 +407,8 @@ export interface ClusterView {
   partitioned(name: string): PartitionedTopic | undefined;
   /** Whether the topic is known to have a consumer group with a concurrency or rate limit. It may ask other servers. */
   hasLimitedGroup(topic: PartitionedTopic): Promise<boolean>;
-  /** When the topic or partition with this ID was created; undefined if this server does not know it. */
-  createTimeUsOf(topicId: number): number | undefined;
+  /** Undefined if this server does not know the partition. */
+  ancestryOf(partitionId: number): Ancestry | undefined;
   /** Says which server can serve a request for the partition. It is called for every request, so it must be cheap. */
   routePartition(address: PartitionAddress, need: TopicNeed): PartitionRoute;
   /** Undefined unless this server has a replica of the partition. It is as cheap. */

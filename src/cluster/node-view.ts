@@ -1,6 +1,6 @@
 import type { AccessCommand, AccessOutcome } from "../access/access-state.ts";
 import { bytesEqual } from "../base/bytes.ts";
-import { isContainable, ProglogError } from "../base/errors.ts";
+import { elementAt, isContainable, ProglogError } from "../base/errors.ts";
 import { forEachOf } from "../base/for-each.ts";
 import { countTopics } from "../base/partitions.ts";
 import { Serial } from "../base/serial.ts";
@@ -20,10 +20,15 @@ import {
 } from "../metadata/rebalance.ts";
 import { refusalError, topicNotFound } from "../topics/definitions/errors.ts";
 import { CLUSTER_TOPIC_NAME } from "../topics/definitions/names.ts";
-import { type PartitionedTopic, partitionRequired } from "../topics/records/partitioning.ts";
+import {
+  ancestorsOf,
+  type PartitionedTopic,
+  partitionRequired,
+} from "../topics/records/partitioning.ts";
 import type { Waiting } from "../topics/records/reads.ts";
 import type { SplitGate } from "../topics/replica/split-gate.ts";
 import type {
+  Ancestry,
   ClusterStatus,
   ClusterSurvey,
   ClusterView,
@@ -133,8 +138,12 @@ export class NodeView implements ClusterView {
     return hasLimitedGroup(this.#node, topic);
   }
 
-  createTimeUsOf(topicId: number): number | undefined {
-    return this.#node.catalogue.state.byId(topicId)?.createTimeUs;
+  ancestryOf(partitionId: number): Ancestry | undefined {
+    const { state } = this.#node.catalogue;
+    const entry = state.byId(partitionId);
+    if (entry === undefined) return undefined;
+    const ids = ancestorsOf(entry);
+    return { ids, createTimeUs: (state.byId(elementAt(ids, 0)) ?? entry).createTimeUs };
   }
 
   openTransactionsOf(partitionId: number): TransactionSummary | undefined {

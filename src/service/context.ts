@@ -6,6 +6,7 @@ import { ProglogError, withOutcome } from "../base/errors.ts";
 import { describeHold, type RetentionHold } from "../base/retention-hold.ts";
 import { KIB } from "../base/units.ts";
 import type { PartitionAddress } from "../cluster/cluster-view.ts";
+import { asErrorOfRead } from "../topics/records/partitioning.ts";
 import type { ReadWaiter } from "../topics/records/read-waiter.ts";
 import type { CallerMeter } from "./access/caller-meter.ts";
 import type { FairTurns } from "./access/fair-turns.ts";
@@ -233,7 +234,7 @@ export class RequestContext implements Abortable, Deadlined {
   stopRechecks: (() => void) | undefined;
 
   /** What `Service.run` has routed the request to: its partition, or the whole topic if it concerns all partitions. */
-  partition: PartitionAddress | undefined;
+  partition: (PartitionAddress & { readonly readsRecords?: true }) | undefined;
   /** The request's span; undefined if its trace is not recorded. */
   span: Span | undefined;
   /** When the deadline watch calls {@link expire}. Invariant: `dueMs <= giveUpMs`; it is lower while a body is awaited. */
@@ -335,7 +336,8 @@ export class RequestContext implements Abortable, Deadlined {
    */
   toError(thrown: unknown, partition = this.partition): ProglogError {
     const error = this.server.errors.toProglogError(thrown, this.method, this.reason, partition);
-    return errorForClient(this.#withHolder(error), this.externalAddresses);
+    const told = this.partition?.readsRecords ? asErrorOfRead(error) : error;
+    return errorForClient(this.#withHolder(told), this.externalAddresses);
   }
 
   /** Names the consumer group that fills the disk, if the caller may list the groups of its topic. */

@@ -21,6 +21,8 @@ export interface Target extends PartitionAddress {
   readonly onlyHere?: true;
   /** An older server would ignore a field of the request, so it must refuse the forwarded request. */
   readonly needsOwnVersion?: boolean;
+  /** The request returns records and positions, so its errors report a split as `splitFrom`. */
+  readonly readsRecords?: true;
 }
 
 /** One attempt to have another server serve a request. */
@@ -47,6 +49,8 @@ export interface Rule<Request> {
   readonly isForWholeTopic?: true | undefined;
   /** A request for the whole topic may have an ID that the topic had before it grew. */
   readonly followsGrowth?: true | undefined;
+  /** If its content selects the partition, the request may have the ID of one from which that was split. */
+  readonly followsKey?: true | undefined;
   /** Producers learn the layout of a topic from this request's PARTITION_REQUIRED: see `withGroupHint`. */
   readonly informsProducers?: true | undefined;
 }

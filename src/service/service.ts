@@ -4,6 +4,7 @@ import { type HasLevel, LEVELS } from "../base/features.ts";
 import { hasSplit } from "../base/generations.ts";
 import { partitionIdOf, partitionName } from "../base/partitions.ts";
 import { KIB } from "../base/units.ts";
+import type { Ancestry } from "../cluster/cluster-view.ts";
 import { topicNotFound } from "../topics/definitions/errors.ts";
 import {
   checkNotGrown,
@@ -25,6 +26,7 @@ import { PartContext } from "./routing/part-context.ts";
 import {
   checkNotReplaced,
   checkWholeTopic,
+  hasAncestorId,
   isIdOf,
   mayBeMisrouted,
   mayHaveGrown,
@@ -151,9 +153,13 @@ export class Service {
   /** Whether that feature level is in force. While the server is starting, it is false. */
   readonly hasLevel: HasLevel = (level) => (this.#node.cluster?.access.featureLevel ?? 0) >= level;
 
-  /** When a topic or partition was created; 0 if this server does not know it. This authorizes nothing. */
-  createTimeUsOf(topicId: number): number {
-    return this.#node.cluster?.createTimeUsOf(topicId) ?? 0;
+  /** See `ClusterView.ancestryOf`. This authorizes nothing. */
+  async ancestryOf(partitionId: number, caller: RequestContext): Promise<Ancestry> {
+    const { view } = this.#node;
+    const known = view.ancestryOf(partitionId);
+    if (known !== undefined) return known;
+    await view.confirmCatalogue({ caller });
+    return view.ancestryOf(partitionId) ?? { ids: [partitionId], createTimeUs: 0 };
   }
 
   /** Empty while the server is starting. */
@@ -257,14 +263,16 @@ export class Service {
     target: Target,
   ): Promise<Result | Other> {
     const { context, operation, request, span } = call;
-    if (!operation.followsGrowth || !isIdOf(request as TopicRequest, topic))
+    const isOfAncestor = hasAncestorId(operation, request, topic);
+    if (!isOfAncestor && (!operation.followsGrowth || !isIdOf(request as TopicRequest, topic)))
       checkNotReplaced(request as TopicRequest, topic);
     const addressOf = (partition: number) => ({
       ...target,
       topic: partitionName(topic.name, partition),
     });
     const serve = (partition: number, waitEndMs?: number) => {
-      const routed = { ...call, request: toPartition(request, topic, partition) };
+      const own = isOfAncestor ? { ...request, topicId: topic.id } : request;
+      const routed = { ...call, request: toPartition(own, topic, partition) };
       return this.#search(routed, addressOf(partition), {
         partition: { topic, index: partition },
         waitEndMs,

@@ -1,3 +1,4 @@
+import { earlierIdOf } from "../base/cursor.ts";
 import { hasReason, type ProglogError, withMetadata } from "../base/errors.ts";
 import { forEachOf } from "../base/for-each.ts";
 import { partitionName } from "../base/partitions.ts";
@@ -74,7 +75,7 @@ export class WholeTopic {
       const isOutdated =
         hasReason(thrown, "TOPIC_REPLACED") ||
         hasReason(thrown, "TOPIC_NOT_FOUND") ||
-        (hasReason(thrown, "PARTITION_REQUIRED") && "grownFrom" in thrown.metadata);
+        (hasReason(thrown, "PARTITION_REQUIRED") && earlierIdOf(thrown.metadata) !== undefined);
       if (!isOutdated || (thrown as ProglogError).metadata["outcome"] === "unknown") throw thrown;
       const { view } = this.node;
       await view.confirmCatalogue({ caller: this.context });

@@ -72,6 +72,8 @@ export interface StreamPlace {
 /** The state and the last record of a stream at one moment. */
 export interface Known {
   readonly topicId: number;
+  /** The ID of the partition that had the stream before any split. */
+  readonly firstTopicId?: number | undefined;
   /** All records before this offset of the topic were considered. */
   readonly readOffset: number;
   /** Undefined: nobody has created the stream since the key's last tombstone, though the key may have records. */

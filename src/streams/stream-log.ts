@@ -2,18 +2,20 @@ import { EMPTY_BYTES, encodeText } from "../base/bytes.ts";
 import { KEEPS_NOTHING } from "../base/cursor.ts";
 import { elementAt, hasReason } from "../base/errors.ts";
 import { partitionOfId } from "../base/partitions.ts";
+import type { Ancestry } from "../cluster/cluster-view.ts";
 import type { TopicResource } from "../service/access/rules.ts";
 import { asksForDelay, useOfKeys } from "../service/access/topic-use.ts";
 import type { RequestContext } from "../service/context.ts";
 import { CONSUME_BYTES_MAX } from "../service/limits.ts";
 import { APPEND } from "../service/log/append.ts";
+import { afterGrowth } from "../service/log/growth.ts";
 import { FIND_KEY_PARTITIONS } from "../service/log/key-partitions.ts";
 import { LOOK_UP } from "../service/log/latest.ts";
 import { READ, type ReadRequest } from "../service/log/read.ts";
 import type { RemoteLog } from "../service/log/remote-log.ts";
 import type { Selection } from "../service/log/selection.ts";
 import { measureStored, type RecordSlice, type ResponseSizes } from "../service/log/slices.ts";
-import { TAIL } from "../service/log/tail.ts";
+import { type SliceSource, TAIL, type TailRequest } from "../service/log/tail.ts";
 import type { Operation, TopicRequest } from "../service/operation.ts";
 import {
   ANY_PARTITION,
@@ -135,10 +137,12 @@ export class StreamLog {
     const [stated, last, boundary] = records;
     const deletion = [last, boundary].find((one) => one?.isDeletion);
     const isDeleted = stated && (stated.isDeletion || stated.offset < (deletion?.offset ?? 0));
-    const state = stated && !isDeleted ? this.#stateIn(topicId, stated) : undefined;
+    const ancestry = await this.#service.ancestryOf(topicId, context);
+    const state = stated && !isDeleted ? stateIn(topicId, ancestry, stated) : undefined;
     const stateTimeUs = stated?.timeUs ?? 0;
     return {
       topicId,
+      firstTopicId: ancestry.ids[0],
       readOffset,
       state,
       deletionEnd: deletion && deletion.offset + 1,
@@ -156,17 +160,6 @@ export class StreamLog {
       },
       writeTimeUs: Math.max(stateTimeUs, last?.timeUs ?? 0),
     };
-  }
-
-  /** A state that does not name its topic was copied if it is older than the topic. */
-  #stateIn(
-    topicId: number,
-    { offset, timeUs, value }: StreamRecord & { readonly timeUs: number },
-  ): StreamState | undefined {
-    const state = decodeState(value, offset);
-    if (state === undefined || state.topicId === topicId) return state;
-    const isCopied = state.topicId !== undefined || timeUs < this.#service.createTimeUsOf(topicId);
-    return isCopied ? asCopied(state, offset) : state;
   }
 
   /** Adds a producer that was evicted from the state to `known`, as the oldest one. */
@@ -292,16 +285,23 @@ export class StreamLog {
       givesBack: false,
       keepsLast: false,
     };
-    const { slices } = await this.#service.run(TAIL, request, context, (attempt) =>
-      this.#remote.tail(attempt, request),
-    );
-    return {
-      async next(): Promise<StreamPage | undefined> {
-        const slice = await slices.next();
+    const open = (tail: TailRequest) =>
+      this.#service.run(TAIL, tail, context, (attempt) => this.#remote.tail(attempt, tail));
+    let slices: SliceSource | undefined = (await open(request)).slices;
+    const next = async (): Promise<StreamPage | undefined> => {
+      try {
+        const slice = await slices?.next();
         return slice && toPage(slice, context);
-      },
-      close: () => slices.close(),
+      } catch (thrown) {
+        const continued = afterGrowth(request, thrown);
+        if (continued === undefined) throw thrown;
+        slices?.close();
+        slices = undefined;
+        ({ slices } = await open(continued));
+        return await next();
+      }
     };
+    return { next, close: () => slices?.close() };
   }
 
   async #lookUp(
@@ -326,6 +326,18 @@ export class StreamLog {
     );
     return { ...position, records: slices.map(firstRecordOf) };
   }
+}
+
+/** A state was copied unless it names the partition or an ancestor. One that names none was copied if it is older than those. */
+function stateIn(
+  topicId: number,
+  { ids, createTimeUs }: Ancestry,
+  { offset, timeUs, value }: StreamRecord & { readonly timeUs: number },
+): StreamState | undefined {
+  const state = decodeState(value, offset);
+  if (state === undefined) return undefined;
+  if (state.topicId === undefined) return timeUs < createTimeUs ? asCopied(state, offset) : state;
+  return ids.includes(state.topicId) ? { ...state, topicId } : asCopied(state, offset);
 }
 
 function selectionOf({ topic, key }: StreamPlace, offset: number | undefined): Selection {

@@ -303,7 +303,7 @@ function receiptFields(receipt: Receipt | undefined): Fields {
 function etagOf({ known, start }: ReadableStream, offset: number, piece: Piece): string {
   // A 304 cannot remove a header from a cached response, so the tag differs whenever the headers do.
   const end = piece.isEnd ? ":c" : piece.isUpToDate ? "" : ":m";
-  return `"${known.topicId}:${start}:${offset}:${piece.nextOffset}${end}"`;
+  return `"${known.firstTopicId}:${start}:${offset}:${piece.nextOffset}${end}"`;
 }
 
 /** The address that the client has used. */

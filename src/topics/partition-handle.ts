@@ -57,6 +57,7 @@ import { keptTombstonesOf, type MarkedRecords, markTombstones } from "./records/
 import { deletedKeysOf } from "./records/id-hashes.ts";
 import { hashOfKey, toNumber } from "./records/key-hash.ts";
 import {
+  ancestorsOf,
   checkKeyBelongs,
   checkRecordsBelong,
   type PartitionOfTopic,
@@ -262,7 +263,7 @@ export class PartitionHandle implements Partition {
     this.keeper = new Keeper(this.groups.led, raft);
     this.deletions = new RunningDeletions(clock);
     this.expiry = new KeyExpiry({
-      topicId: entry.id,
+      partitionIds: ancestorsOf(entry),
       replica,
       raft,
       clock,

@@ -74,8 +74,8 @@ export class FakeCluster implements ClusterView {
     return undefined;
   }
 
-  createTimeUsOf(): undefined {
-    return undefined;
+  ancestryOf(partitionId: number) {
+    return { ids: [partitionId], createTimeUs: 0 };
   }
 
   async hasLimitedGroup(): Promise<boolean> {

@@ -66,7 +66,7 @@ export function consumeStream(): TailMethod {
       return new TailMessages(slices, isEncodedOnce ? shared : undefined, first);
     },
     continuationOf(request) {
-      if (!outlastsGrowth(request)) return undefined;
+      if (!outlastsGrowth(request, true)) return undefined;
       return (thrown) => {
         const next = afterGrowth(request, thrown);
         return next && { request: next, message: () => encodeTail(next) };

@@ -11,7 +11,11 @@
 import { base64Encode } from "@bufbuild/protobuf/wire";
 import { formatCursor, parseCursor } from "../../base/cursor.ts";
 import { crc32 } from "../../platform/crc32.ts";
-import type { ListKeysRequest, ListPlace } from "../../service/log/list-keys.ts";
+import {
+  cursorOfPlace,
+  type ListKeysRequest,
+  type ListPlace,
+} from "../../service/log/list-keys.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import { readPageToken, writePageToken } from "../fields.ts";
 
@@ -25,12 +29,8 @@ function nameOf({ selector: { key, isPrefix }, isForDeletion, bounds }: List): s
   return `${kind}${isPrefix ? "keys" : "key"} ${crc32(key)}`;
 }
 
-export function cursorOfList({ topicId, partitions }: ListPlace): string {
-  const positions = partitions.map(({ readOffset, cleanOffset }) => ({
-    offset: readOffset,
-    cleanOffset,
-  }));
-  return formatCursor({ topicId, positions, timeUs: 0 });
+export function cursorOfList(place: ListPlace): string {
+  return formatCursor(cursorOfPlace(place));
 }
 
 export function writeListToken(list: List, place: ListPlace): string {

@@ -72,6 +72,7 @@ export const APPEND: Operation<AppendRequest, Acknowledgement> = {
     deleted: deletedByBatch(request),
   }),
   partitionOf: partitionOfBatch,
+  followsKey: true,
   informsProducers: true,
 
   serve(node, request, context) {

@@ -29,6 +29,7 @@ export const DELETE_KEYS: WholeOperation<DeleteKeysRequest, DeletedCounts> &
   }),
   partitionOf: ({ selector: { key, isPrefix } }, topic) =>
     isPrefix ? undefined : partitionOfKeys([key], topic),
+  followsKey: true,
   serve: async (node, request, context) =>
     await new PartitionDeletion(node, request, context).run(),
   serveInSteps: (node, request, context, runStep) =>

@@ -1,9 +1,11 @@
 /* What one call of `DeleteKeys` has done, and how its response, its error and the audit log report that. */
+
 import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
 import { LEVELS, needLevel } from "../../base/features.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { topicReplaced } from "../../topics/definitions/errors.ts";
 import type { PartitionedTopic } from "../../topics/records/partitioning.ts";
+import { isSplitting } from "../../topics/replica/split-gate.ts";
 import type { RequestContext } from "../context.ts";
 import type { TopicRequest } from "../operation.ts";
 import { isUnserved } from "../routing/errors.ts";
@@ -108,7 +110,8 @@ export class DeletionTally {
     const hasDeleted = this.#mayHaveChanged || (!request.validateOnly && keyCount + jobCount > 0);
     const resumeToken = writeResumeToken({ ...this.start, ...totals, ...position }, request);
     // The next call covers the new partitions too.
-    const { reason, message, metadata } = hasReason(error, "PARTITION_REQUIRED")
+    const hasGrown = hasReason(error, "PARTITION_REQUIRED") || isSplitting(error);
+    const { reason, message, metadata } = hasGrown
       ? deletionPending(request.named, "the topic has grown")
       : error;
     const outcome = hasDeleted ? "unknown" : "none";

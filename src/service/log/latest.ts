@@ -35,6 +35,7 @@ const OF_KEYS: Rule<LatestRequest> = {
   ...withUse(OF_END, ({ keys }: LatestRequest) => useOfKeys(keys)),
   partitionOf: ({ keys }, topic) => partitionOfKeys(keys, topic),
   targetOf: ({ topic, consistency = "leader" }) => ({ topic, need: consistency, isByKey: true }),
+  followsKey: true,
 };
 
 /** As {@link READ_LATEST}, for records that a front end reads for its own bookkeeping. They are not metered. */

@@ -1,3 +1,4 @@
+import type { Cursor } from "../../base/cursor.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { ERASE_OFF } from "../../base/setting-definitions.ts";
 import type { KeySelector } from "../../topics/records/reads.ts";
@@ -13,6 +14,7 @@ import { deletableParts } from "./deletable-keys.ts";
 import { type KeyPage, type ListPart, readKeyPage } from "./key-page.ts";
 import { cleanOffsetOfList } from "./live-list.ts";
 import { type KeyBounds, type OrderedPage, readOrderedPage } from "./ordered-page.ts";
+import { isInherited } from "./places.ts";
 import { mayDelete, resolveStart } from "./selection.ts";
 import type { ResponseSizes } from "./slices.ts";
 
@@ -43,6 +45,15 @@ export interface ListPlace {
   readonly part?: number;
   /** In the order of the keys: the earlier pages have covered the keys up to this one. */
   readonly after?: Uint8Array | undefined;
+}
+
+/** The position as of which a list has its keys. */
+export function cursorOfPlace({ topicId, partitions }: ListPlace): Cursor {
+  const positions = partitions.map(({ readOffset, cleanOffset }) => ({
+    offset: readOffset,
+    cleanOffset,
+  }));
+  return { topicId, positions, timeUs: 0 };
 }
 
 export interface ListKeysRequest extends ConsistentRead {
@@ -83,13 +94,16 @@ export const LIST_KEYS: Operation<ListKeysRequest, ListKeysResult> = {
     isPrefix ? undefined : partitionOfKeys([key], topic),
   targetOf({ topic, position, consistency }) {
     const need = position === undefined ? (consistency ?? "leader") : "replica";
-    return { topic, need, isByKey: true };
+    return { topic, need, isByKey: true, readsRecords: true };
   },
+  followsKey: true,
 
   async serve(node, request, context, need) {
     const { selector, position, place, bounds, omitsValues, isForDeletion } = request;
-    // A list does not continue in a topic that was created again, or in another partition.
-    const topic = node.topicOf(place ? { ...request, topicId: place.topicId } : request);
+    const topic = node.topicOf(request);
+    // A list does not continue in a topic that was created again, or in an unrelated partition.
+    if (place !== undefined && !isInherited(topic, place.topicId, position?.readOffset))
+      node.topicOf({ ...request, topicId: place.topicId });
     if (place !== undefined && place.partitions.length > 1)
       throw fieldError("page_token", "it belongs to a list of all partitions of the topic");
     const partition = topic.partition?.index;

@@ -1,4 +1,5 @@
 /* `DeleteKeys` at the leader of one partition. */
+
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { LEVELS } from "../../base/features.ts";
 import { topicOfName } from "../../base/partitions.ts";
@@ -10,6 +11,7 @@ import { CAUSE_DELETE_KEYS } from "../../topics/records/deletion-cause.ts";
 import { checkKeyBelongs } from "../../topics/records/partitioning.ts";
 import { encodeRecords } from "../../topics/records/record.ts";
 import { namesStates } from "../../topics/records/stream-records.ts";
+import { splitCheckOf } from "../../topics/replica/split-gate.ts";
 import type { Partition } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
@@ -36,6 +38,8 @@ export class PartitionDeletion {
   readonly #context: RequestContext;
   readonly #tally: DeletionTally;
   readonly #endMs: number;
+  /** After a split, the partition hides keys that it has not deleted. */
+  readonly #checkSplit: () => void;
   #place: Place;
 
   constructor(node: NodeSource, request: DeleteKeysRequest, context: RequestContext) {
@@ -43,6 +47,7 @@ export class PartitionDeletion {
     const { index = 0, topic: whole = topic.info } = topic.partition ?? {};
     this.#node = node;
     this.#topic = topic;
+    this.#checkSplit = splitCheckOf(topic);
     this.#request = request;
     this.#context = context;
     const { workMs = Number.POSITIVE_INFINITY } = request.progress.part ?? {};
@@ -53,7 +58,7 @@ export class PartitionDeletion {
 
   run(): Promise<DeletedCounts> {
     return this.#tally.report(
-      () => this.#work(),
+      () => this.#work().finally(this.#checkSplit),
       () => ({ nextPartition: 0, places: [this.#place] }),
     );
   }
@@ -70,6 +75,7 @@ export class PartitionDeletion {
     for (let isFirst = true; this.#place.stage < ERASURE; isFirst = false) {
       if (context.reason !== undefined) throw context.reason;
       if (draining.aborted) throw draining.reason;
+      this.#checkSplit();
       // Every call takes a step, so that even short ones make progress.
       const waitMs = context.meter?.waitMs ?? 0;
       if (!isFirst && clock.monotonicMs() + waitMs >= this.#endMs) throw outOfTime(named, context);

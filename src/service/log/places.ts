@@ -8,7 +8,7 @@ import {
   type PartitionPosition,
 } from "../../base/cursor.ts";
 import { ProglogError } from "../../base/errors.ts";
-import { ownIdOf } from "../../base/generations.ts";
+import { hasSplit, ownIdOf } from "../../base/generations.ts";
 import { allPartitions, partitionName } from "../../base/partitions.ts";
 import { type PartitionedTopic, partitionRequired } from "../../topics/records/partitioning.ts";
 import type { Partition } from "../../topics/topics.ts";
@@ -110,10 +110,35 @@ export function covering(topic: PartitionedTopic, cursor: Cursor): Cursor {
 /** @returns the cursor to continue, and the index of the partition among its positions */
 function locate(topic: Partition, cursor: Cursor): [cursor: Cursor, index: number] {
   const { info, partition } = topic;
-  if (cursor.topicId === info.id && cursor.positions.length === 1) return [cursor, 0];
+  if (cursor.positions.length === 1) {
+    if (cursor.topicId === info.id) return [cursor, 0];
+    if (isInherited(topic, cursor.topicId, cursor.positions[0]?.offset))
+      return [{ ...cursor, topicId: info.id }, 0];
+  }
   const whole = partition && ofWholeTopic(partition.topic, cursor);
   if (partition === undefined || whole === undefined) throw foreignCursor(info.name, info.id);
   return [whole, partition.index];
+}
+
+/**
+ * Whether the partition was split from the one with this ID, so that a position in that one holds for it.
+ * @throws TOPIC_REPLACED if the position follows that split
+ */
+export function isInherited(
+  { info, partition, splitGate }: Partition,
+  partitionId: number,
+  offset = 0,
+): boolean {
+  if (partition === undefined || partitionId === info.id) return false;
+  const { id, generations } = partition.topic;
+  if (!hasSplit(generations)) return false;
+  const shared = generations?.findLast(
+    ({ partitionCount }) =>
+      ownIdOf(id, generations, partition.index % partitionCount) === partitionId,
+  );
+  if (shared === undefined) return false;
+  if (offset <= (splitGate?.offsetOfSplitFrom(shared.partitionCount) ?? 0)) return true;
+  throw foreignCursor(info.name, info.id);
 }
 
 /** Returns undefined unless the cursor has covered all partitions at some time. */

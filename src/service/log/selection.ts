@@ -67,8 +67,9 @@ export const BY_SELECTION: Rule<Selection> = {
     const need = consistency ?? (isFromEnd ? "leader" : "replica");
     const takesLast = isNewestFirst && start?.at === "last" && start.count > 0;
     const needsOwnVersion = cursor !== undefined || end !== undefined || takesLast;
-    return { topic, need, isByKey: key.length > 0, needsOwnVersion };
+    return { topic, need, isByKey: key.length > 0, needsOwnVersion, readsRecords: true };
   },
+  followsKey: true,
 };
 
 /** @throws as `Partition.select` */

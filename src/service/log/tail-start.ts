@@ -1,5 +1,6 @@
 import type { TopicNeed } from "../../cluster/cluster-view.ts";
 import type { RecordSource } from "../../topics/records/reads.ts";
+import { splitCheckOf } from "../../topics/replica/split-gate.ts";
 import type { Partition } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
@@ -18,6 +19,8 @@ export interface TailStart {
   readonly list: LiveList | undefined;
   /** @throws PARTITION_REQUIRED if the topic has grown, and the reader would miss the new partitions */
   readonly checkTopic: () => void;
+  /** Call it before the reader moves past what was read. @throws as `SplitGate.check` */
+  readonly checkSplit: () => void;
 }
 
 /** @param request names a partition, and has no cursor @throws as {@link resolveStart}; DELETIONS_MISSED */
@@ -28,6 +31,7 @@ export async function startTail(
   need: TopicNeed,
 ): Promise<TailStart> {
   const replica = node.topicOf(request);
+  const checkSplit = splitCheckOf(replica);
   const presentId = replica.partition?.topic.id;
   const source = sourceOf(replica, request, context);
   const offset = await resolveStart(replica, request, context, need);
@@ -37,6 +41,10 @@ export async function startTail(
   const topicId = (list && presentId) || request.topicId || replica.info.id;
   const address = { topic: request.topic, topicId };
   const cleanOffset = list === undefined ? deletions.cleanOffset : request.cleanOffset;
-  const checkTopic = () => void node.topicOf(address);
-  return { replica, source, offset, cleanOffset, deletions, list, checkTopic };
+  const checkTopic = () => {
+    node.topicOf(address);
+    checkSplit();
+  };
+  checkSplit();
+  return { replica, source, offset, cleanOffset, deletions, list, checkTopic, checkSplit };
 }

@@ -85,9 +85,19 @@ export const TAIL: Operation<TailRequest, TailResult> = {
       const slices = newestFirst(records, offset, limits, heartbeatMs, context, (at) =>
         cursorAt({ offset: at, cleanOffset }),
       );
+      let reached = cursorAt({ offset, cleanOffset });
+      const next = async () => {
+        try {
+          const { value } = await slices.next().finally(start.checkSplit);
+          reached = value?.cursor ?? reached;
+          return value && given.isContinued ? { ...value, startCursor: undefined } : value;
+        } catch (thrown) {
+          throw withCursorAtGrowth(thrown, given, reached);
+        }
+      };
       // A generator that is waiting is woken when the request ends.
       const close = () => void slices.return(undefined).catch(() => {});
-      return { ...position, slices: { next: async () => (await slices.next()).value, close } };
+      return { ...position, slices: { next, close } };
     }
     const cursor = new ReadCursor(source, {
       ...paceOf(request, context),
@@ -99,8 +109,8 @@ export const TAIL: Operation<TailRequest, TailResult> = {
       list,
       replica: topic,
       context,
-      // A read that began before the growth, and that has an end, misses nothing.
-      ...(endOffset === undefined && { checkTopic }),
+      // A read that began before the growth, and that has an end, misses nothing unless that is a split.
+      checkTopic: endOffset === undefined ? checkTopic : start.checkSplit,
     });
     topic.usage.tails.add(cursor);
     cursor.checkTopic();
@@ -138,6 +148,7 @@ class OldestFirst implements SliceSource {
   readonly #context: RequestContext;
   readonly #place: TailPlace;
   readonly #list: LiveList | undefined;
+  readonly #checkSplit: () => void;
   /** The reader's position after the last slice. */
   #position: PartitionPosition;
   #hasBegun = false;
@@ -149,6 +160,7 @@ class OldestFirst implements SliceSource {
     this.#context = context;
     this.#place = place;
     this.#list = start.list;
+    this.#checkSplit = start.checkSplit;
     this.#position = start;
   }
 
@@ -179,14 +191,23 @@ class OldestFirst implements SliceSource {
   }
 
   readonly #deliver = (slice: RecordSlice | undefined) => {
-    if (slice === undefined) return undefined;
+    if (slice === undefined) return void this.#failIfSplit();
     traceDelivery(this.#context, slice);
     if (this.#readsAhead) this.#cursor.readAhead();
     this.#hasBegun = true;
     return this.#list?.pass(slice).then((passed) => this.#placed(passed)) ?? this.#placed(slice);
   };
 
+  #failIfSplit(): void {
+    try {
+      this.#checkSplit();
+    } catch (thrown) {
+      this.#fail(thrown);
+    }
+  }
+
   #placed(slice: RecordSlice): RecordSlice {
+    this.#failIfSplit();
     const { cursorAt, request } = this.#place;
     const { runs, recordCount, byteLength, resumeOffset, highWatermark, cleanOffset } = slice;
     this.#position = {

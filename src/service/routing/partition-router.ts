@@ -1,4 +1,5 @@
 import { hasReason, ProglogError, withMetadata } from "../../base/errors.ts";
+import { ancestorIdsOf, hasSplit } from "../../base/generations.ts";
 import { parsePartitionName, partitionName, partitionWithId } from "../../base/partitions.ts";
 import type { ClusterView } from "../../cluster/cluster-view.ts";
 import { topicReplaced } from "../../topics/definitions/errors.ts";
@@ -8,7 +9,7 @@ import {
   type PartitionedTopic,
 } from "../../topics/records/partitioning.ts";
 import type { Partition } from "../../topics/topics.ts";
-import type { TopicRequest } from "../operation.ts";
+import type { Rule, TopicRequest } from "../operation.ts";
 import { notLeader } from "./errors.ts";
 import { ANY_PARTITION, type ChosenPartition } from "./partition-choice.ts";
 
@@ -70,6 +71,24 @@ export function checkNotReplaced({ topicId = 0 }: TopicRequest, topic: Partition
 /** True if the request has the ID of one of the generations of a topic that has grown. */
 export function isIdOf({ topicId }: TopicRequest, topic: PartitionedTopic | undefined): boolean {
   return topic?.generations?.some(({ id }) => id === topicId) === true;
+}
+
+/** True if the request has the ID of the partition that its content selects, or of one from which that was split. */
+export function hasAncestorId<Request>(
+  { followsKey, partitionOf }: Rule<Request>,
+  request: Request,
+  topic: PartitionedTopic,
+): boolean {
+  const { topicId } = request as TopicRequest;
+  if (!followsKey || !topicId || !hasSplit(topic.generations)) return false;
+  try {
+    const chosen = partitionOf?.(request, topic);
+    if (typeof chosen !== "number") return false;
+    return ancestorIdsOf(topic.id, topic.generations, chosen).includes(topicId);
+  } catch (thrown) {
+    if (needsSeveral(thrown)) return false;
+    throw thrown;
+  }
 }
 
 /** True if the request's ID may be that of a generation which this server does not know yet. */

@@ -48,7 +48,8 @@ export interface ExpiryHost {
 }
 
 export interface ExpiringPartition {
-  readonly topicId: number;
+  /** Its own ID, and those of the partitions from which it was split. */
+  readonly partitionIds: readonly number[];
   readonly replica: PartitionMachine;
   readonly raft: Replica<CommandOutcome, ProposedCommand>;
   readonly clock: Clock;

@@ -84,7 +84,7 @@ export class TombstoneWriter {
     verdicts: readonly Verdict[],
     { horizonUs, isFirst }: Settling,
   ) {
-    const { clock, hasLevel, host, topicId } = this.#partition;
+    const { clock, hasLevel, host, partitionIds } = this.#partition;
     const [nowUs, doubt] = [clock.wallUs(), host.doubtOf()];
     const cause = hasLevel(LEVELS.keyExpiry) ? CAUSE_EXPIRY : undefined;
     const [records, keys]: [RecordFields[], Uint8Array[]] = [[], []];
@@ -105,7 +105,8 @@ export class TombstoneWriter {
       const isTimer = look.timers.has(candidate);
       const { stream, deadlineUs = 0, timeUs = 0 } = verdict ?? {};
       // A restore or an import must not remove the streams whose time has passed in the archive.
-      const isSpared = stream && stream.topicId !== topicId && deadlineUs <= this.sinceUs;
+      const isSpared =
+        stream && partitionIds.every((id) => id !== stream.topicId) && deadlineUs <= this.sinceUs;
       if (verdict === undefined || isSpared) {
         if (isTimer) remove(stemOf(candidate.key), DELETED_LABEL);
         continue;

@@ -2,7 +2,12 @@
 
 import type { RecordSpans } from "../../base/bytes.ts";
 import { ProglogError, shortened } from "../../base/errors.ts";
-import { type Generation, type Generations, hasSplit } from "../../base/generations.ts";
+import {
+  ancestorIdsOf,
+  type Generation,
+  type Generations,
+  hasSplit,
+} from "../../base/generations.ts";
 import { parsePartitionName, partitionName, partitionOfKey } from "../../base/partitions.ts";
 import {
   PARTITIONED_BY_CLIENT,
@@ -65,6 +70,12 @@ export function partitionOf({
   return { topic, index: parsed.partition };
 }
 
+/** As {@link ancestorIdsOf}, for any entry. */
+export function ancestorsOf(entry: Entry): number[] {
+  const { index, topic } = (entry.generations && partitionOf(entry)) ?? {};
+  return topic === undefined ? [entry.id] : ancestorIdsOf(topic.id, topic.generations, index ?? 0);
+}
+
 /** The ID with which a topic was created. */
 export function firstIdOf({ id, generations }: Pick<Entry, "id" | "generations">): number {
   return generations?.[0]?.id ?? id;
@@ -97,6 +108,16 @@ export function grownError(topic: PartitionedTopic, earlier: Generation): Proglo
       `Start again. In the API, set topic_id to ${topic.id}, and include the new partitions`,
     { metadata: { ...metadataOf(topic), grownFrom: earlier.id } },
   );
+}
+
+/** The error as a reader gets it. See `earlierIdOf`. */
+export function asErrorOfRead(error: ProglogError): ProglogError {
+  const { grownFrom: splitFrom, ...rest } = error.metadata;
+  if (splitFrom === undefined || rest["partitioning"] !== "key") return error;
+  const advice =
+    "Each of those continues from the position of the partition that it was split from. A library or CLI that reports this error must be upgraded";
+  const options = { metadata: { ...rest, splitFrom }, cause: error };
+  return new ProglogError(error.reason, `${error.message}. ${advice}`, options);
 }
 
 /** @throws WRONG_PARTITION if the key belongs to another partition, where its records would be missed */

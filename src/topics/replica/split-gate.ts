@@ -43,6 +43,11 @@ export class SplitGate {
       ?.partitionCount;
   }
 
+  /** The offset at which this partition, or its ancestor, was divided when the topic had so many. */
+  offsetOfSplitFrom(partitionCount: number): number | undefined {
+    return this.#state.lineage?.splits.find((one) => one.countBefore === partitionCount)?.offset;
+  }
+
   get #appliedCount(): number {
     return this.#state.settings.partitions ?? 1;
   }
@@ -72,6 +77,12 @@ export class SplitGate {
     const isKnown = topic !== undefined && earlier !== undefined && earlier.id !== topic.id;
     return isKnown && !this.isClosed ? grownError(topic, earlier) : this.error();
   }
+}
+
+/** Returns a {@link SplitGate.check} for work that begins now. */
+export function splitCheckOf({ splitGate }: { readonly splitGate?: SplitGate }): () => void {
+  const partitionCount = splitGate?.partitionCount;
+  return () => splitGate?.check(partitionCount);
 }
 
 /** Whether this is a {@link SplitGate.error}. */

@@ -1,4 +1,5 @@
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
+import { inherited } from "../../../base/cursor.ts";
 import { forEachOf } from "../../../base/for-each.ts";
 import { ownIdOf } from "../../../base/generations.ts";
 import { allPartitions } from "../../../base/partitions.ts";
@@ -11,12 +12,14 @@ import { fieldError } from "../../request-errors.ts";
 import type { WholeOperation, WholeTopic } from "../../whole-topic.ts";
 import { PAGE_BYTES_MAX } from "../key-page.ts";
 import {
+  cursorOfPlace,
   LIST_KEYS,
   type ListKeysRequest,
   type ListKeysResult,
   type ListPlace,
   type PartitionPlace,
 } from "../list-keys.ts";
+import { coveringChecked } from "./earlier-cursors.ts";
 import { type HeldRecord, HeldRecords } from "./held-records.ts";
 import { ListMerge, type ListSource } from "./list-merge.ts";
 
@@ -45,8 +48,14 @@ export interface WholeListResult {
 /** {@link LIST_KEYS} for all partitions of a topic (ADR 106). */
 export const LIST_ALL_KEYS: WholeOperation<ListKeysRequest, ListKeysResult | WholeListResult> = {
   ...LIST_KEYS,
-  serveWhole: (whole, request) =>
-    whole.reserving(whole.topic.partitionCount, () => new WholeList(whole, request).read()),
+  async serveWhole(whole, given) {
+    const request = {
+      ...given,
+      place: given.place && (await continued(whole, given, given.place)),
+    };
+    const read = () => new WholeList(whole, request).read();
+    return await whole.reserving(whole.topic.partitionCount, read);
+  },
   meterResult(result, meter) {
     meter.use("records", "slice" in result ? result.slice.recordCount : result.records.length);
     return result;
@@ -77,7 +86,6 @@ class WholeList {
   constructor(whole: WholeTopic, request: ListKeysRequest) {
     const { context, topic } = whole;
     const { bounds, place } = request;
-    if (place !== undefined) checkPlace(place, topic);
     const keysMax = toCount(request.pageSize, { fallback: PAGE_SIZE_DEFAULT, max: PAGE_SIZE_MAX });
     const options = { isAscending: bounds !== undefined, mayRepeat: !topic.isByKey, keysMax };
     this.#whole = whole;
@@ -85,7 +93,7 @@ class WholeList {
     this.#keysMax = keysMax;
     this.#held = new HeldRecords(context, request.sizes);
     this.#merge = new ListMerge(options, this.#held);
-    // A list does not cover the partitions that were added after its first page.
+    // A list does not cover the partitions that were added empty after its first page.
     const count = place?.partitions.length ?? topic.partitionCount;
     this.#held.count(count * SOURCE_BYTES);
     this.#sources = allPartitions(count).map((partition) => {
@@ -169,6 +177,20 @@ class WholeList {
 
 function boundOf(key: Uint8Array | undefined): Uint8Array | undefined {
   return key !== undefined && key.length <= BOUND_BYTES_MAX ? key : undefined;
+}
+
+/** After a split, each child continues where its parent was. @throws as {@link checkPlace} */
+async function continued(
+  whole: WholeTopic,
+  { selector, sizes }: ListKeysRequest,
+  place: ListPlace,
+): Promise<ListPlace> {
+  const { topic } = whole;
+  checkPlace(place, topic);
+  if (!topic.isByKey || place.topicId === topic.id) return place;
+  await coveringChecked(whole, { ...selector, sizes }, cursorOfPlace(place));
+  const partitions = inherited(place.partitions, topic).filter((one) => one !== undefined);
+  return { ...place, topicId: topic.id, partitions };
 }
 
 /** @throws TOPIC_REPLACED, FIELD_INVALID */

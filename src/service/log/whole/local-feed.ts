@@ -76,6 +76,7 @@ export class LocalFeed implements Feed, WaitingReader {
   }
 
   #accept(run: RecordRun): void {
+    this.#start.checkSplit();
     this.#noteEnd();
     if (run.count === 0) {
       this.#moveTo(run.resumeOffset);

@@ -3,6 +3,7 @@ import { hasReason } from "../../../base/errors.ts";
 import { STREAM_BYTES_MAX } from "../../limits.ts";
 import type { WholeOperation, WholeTopic } from "../../whole-topic.ts";
 import { recordsMaxOf, waitMsOf } from "../bounds.ts";
+import { mayBeOfGrowth } from "../growth.ts";
 import { READ, type ReadRequest, type ReadResult } from "../read.ts";
 import { openMerged } from "./open-merged.ts";
 import { readWhole } from "./read.ts";
@@ -42,7 +43,7 @@ async function waitForRecords(whole: WholeTopic, request: ReadRequest, waitMs: n
     return await tail.next();
   } catch (thrown) {
     // The page stays valid, and the next call continues from its cursor.
-    if (hasReason(thrown, "DRAINING") || hasReason(thrown, "PARTITION_REQUIRED")) return undefined;
+    if (hasReason(thrown, "DRAINING") || mayBeOfGrowth(thrown)) return undefined;
     throw thrown;
   } finally {
     tail.close();

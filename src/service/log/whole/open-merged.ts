@@ -2,7 +2,7 @@
  * Opens a merged tail. Each partition is followed on this server if it can serve it. All partitions of another server share one
  * stream, in which that server merges them, so a whole topic is one stream there too.
  */
-import type { Cursor, PartitionPosition } from "../../../base/cursor.ts";
+import { type Cursor, earlierIdOf, type PartitionPosition } from "../../../base/cursor.ts";
 import { hasReason, ProglogError, withMetadata } from "../../../base/errors.ts";
 import { forEachOf } from "../../../base/for-each.ts";
 import { ownIdOf } from "../../../base/generations.ts";
@@ -65,7 +65,7 @@ export async function openMerged(
     });
   } catch (thrown) {
     // Another server knows of a growth. The service starts again when this one does too.
-    if (hasReason(thrown, "PARTITION_REQUIRED") && thrown.metadata["grownFrom"] !== undefined)
+    if (hasReason(thrown, "PARTITION_REQUIRED") && earlierIdOf(thrown.metadata) !== undefined)
       await node.view.confirmCatalogue({ caller: context });
     throw thrown;
   }

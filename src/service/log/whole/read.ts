@@ -1,8 +1,8 @@
-import { formatCursor, type PartitionPosition } from "../../../base/cursor.ts";
+import { type Cursor, formatCursor, type PartitionPosition } from "../../../base/cursor.ts";
 import type { WholeTopic } from "../../whole-topic.ts";
 import { lastCountOf } from "../bounds.ts";
-import { covering } from "../places.ts";
 import type { ReadRequest, ReadResult } from "../read.ts";
+import { coveringChecked } from "./earlier-cursors.ts";
 import { readWholePage } from "./page-reader.ts";
 import { startsOf } from "./starts.ts";
 
@@ -10,11 +10,12 @@ import { startsOf } from "./starts.ts";
 export async function readWhole(whole: WholeTopic, given: ReadRequest): Promise<ReadResult> {
   const { topic } = whole;
   const { end, isNewestFirst } = given;
-  const cursor = given.cursor && covering(topic, given.cursor);
+  const covering = (one: Cursor) => coveringChecked(whole, given, one);
+  const cursor = given.cursor && (await covering(given.cursor));
   const request = {
     ...given,
     cursor,
-    end: end?.at === "cursor" ? { ...end, cursor: covering(topic, end.cursor) } : end,
+    end: end?.at === "cursor" ? { ...end, cursor: await covering(end.cursor) } : end,
   };
   const starts = await startsOf(whole, request);
   const { slice, ends, beginnings } = await readWholePage(whole, request, starts);

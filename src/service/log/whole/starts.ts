@@ -2,18 +2,20 @@ import type { Cursor, PartitionPosition } from "../../../base/cursor.ts";
 import { allPartitions } from "../../../base/partitions.ts";
 import { offsetNeedsPartition, rangeOf } from "../../../topics/records/partitioning.ts";
 import type { WholeTopic } from "../../whole-topic.ts";
-import { covering, type PartitionStart, startIn } from "../places.ts";
+import { type PartitionStart, startIn } from "../places.ts";
 import type { Selection } from "../selection.ts";
+import { coveringChecked } from "./earlier-cursors.ts";
 import { readWholePage } from "./page-reader.ts";
 
 /**
  * Where a read of a whole topic starts in each partition. For the last records, oldest first, it reads them.
- * @throws PARTITION_REQUIRED for an offset; as {@link covering}; the error of a partition
+ * @throws PARTITION_REQUIRED for an offset; as {@link coveringChecked}; the error of a partition
  */
 export async function startsOf(whole: WholeTopic, selection: Selection): Promise<PartitionStart[]> {
   const { topic } = whole;
   const { cursor, includesOpen = false, isNewestFirst, start } = selection;
-  if (cursor !== undefined) return startsAt(covering(topic, cursor), isNewestFirst);
+  if (cursor !== undefined)
+    return startsAt(await coveringChecked(whole, selection, cursor), isNewestFirst);
   if (start?.at === "offset")
     throw offsetNeedsPartition(topic, `Pass a cursor, or name a partition, ${rangeOf(topic)}`);
   if (start?.at === "last" && start.count > 0 && !isNewestFirst)

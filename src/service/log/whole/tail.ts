@@ -1,4 +1,5 @@
 import { offsetNeedsPartition } from "../../../topics/records/partitioning.ts";
+import { splitCheckOf } from "../../../topics/replica/split-gate.ts";
 import type { RequestContext } from "../../context.ts";
 import { STREAM_BYTES_MAX, STREAM_RECORDS_MAX, STREAM_RESERVE_BYTES } from "../../limits.ts";
 import type { WholeOperation } from "../../whole-topic.ts";
@@ -27,8 +28,9 @@ export const TAIL_TOPIC: WholeOperation<TailRequest, TailResult> = {
     }
     if (request.end === undefined && lastCountOf(request) === undefined)
       return await TAIL.serve(node, request, context, need);
+    const checkSplit = splitCheckOf(node.topicOf(request));
     return await openPaged(request, context, STREAM_BYTES_MAX, (page) =>
-      READ.serve(node, page, context, need),
+      READ.serve(node, page, context, need).finally(checkSplit),
     );
   },
 
