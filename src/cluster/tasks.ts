@@ -16,6 +16,7 @@ import type { ReplicaHealth } from "./maintenance/replica-health.ts";
 import { REQUESTED_ERASURE_MS, RequestedErasures } from "./maintenance/requested-erasures.ts";
 import { scrubberOf } from "./maintenance/scrubber.ts";
 import type { NodeView } from "./node-view.ts";
+import { SplitGroups } from "./splits/consumer-groups.ts";
 import type { NodeWork } from "./status/metrics.ts";
 import { SOON_MS, type Task } from "./task-runner.ts";
 import { SWEEP_MS } from "./transactions/sweeper.ts";
@@ -48,6 +49,7 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
   const scrubber = scrubberOf(node, signal);
   const indexer = new KeyIndexer(node, signal);
   const requested = new RequestedErasures(node, retention.keyErasure, signal);
+  const splitGroups = new SplitGroups(node);
   const cleanup = every(node.settings.retentionIntervalMs);
   // Slightly later, so that a compaction can begin in the round that has planned it.
   const rewriting = { ...cleanup, firstMs: cleanup.everyMs + SOON_MS };
@@ -115,6 +117,7 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
       task("create the cluster", CONTROL, () => control.createCluster()),
       task("create and delete replicas", CONTROL, () => control.reconcile()),
       task("split partitions", CONTROL, () => control.splits.retry()),
+      task("divide consumer groups after a split", CONTROL, () => splitGroups.advance()),
       task("change the members of Raft groups", CONTROL, () => control.settleMembers()),
       task("place replicas", CONTROL, () => control.place()),
       task("announce replication factors", every(10_000), () =>

@@ -34,9 +34,11 @@ import {
   LedGroups,
   type OtherPartitions,
 } from "./delivery/led-groups.ts";
-import { countSkipped, keepsJobs, readTombstones } from "./delivery/moves.ts";
+import { countSkipped, keepsJobs, readBacklog } from "./delivery/moves.ts";
+import { countOwnJobs } from "./delivery/own-job-counter.ts";
 import { PassedCounter } from "./delivery/passed-counter.ts";
 import { SETTLE_MS_MAX } from "./delivery/poll-queue.ts";
+import { pruneState } from "./delivery/pruner.ts";
 import { checkDivisible, type QuotaLimit } from "./delivery/quota.ts";
 import { NOTHING_RECEIVED, readRecord } from "./delivery/received.ts";
 import { findTombstones, passTombstones } from "./delivery/skipped-tombstones.ts";
@@ -53,6 +55,7 @@ import {
 } from "./groups/commands.ts";
 import { countBlocking, type DeadLetter, listDeadLetters } from "./groups/dead-letters/listing.ts";
 import { parseFailure } from "./groups/failures.ts";
+import type { JobOutcome } from "./groups/handover.ts";
 import type { JobChange } from "./groups/jobs/commands.ts";
 import { blockingOffsetOf, keysBehindOf, lagOf, oldestJobOf } from "./groups/lag.ts";
 import { MEMBERS_MAX } from "./groups/members.ts";
@@ -241,19 +244,37 @@ export class GroupsHandle implements PartitionGroups {
   }
 
   async #refreshCounts(group: Group): Promise<void> {
+    if (!this.#replica.state.isCountedFrom(group.state.position))
+      await countOwnJobs(this.#led, () => true).catch((error) => this.attemptFailed(error));
     await this.#counterOf(group.name, group.state).refresh();
     if (group.state.tombstones !== undefined) await findTombstones(this.#led, group);
   }
 
   /** Begins to move the consumer groups without a waiting member past the tombstones that they skip. */
   passTombstones(): void {
-    if (!this.#led.isLed) return;
+    if (!this.#led.isLed || !this.#led.isPruned) return;
     for (const group of this.#led.table.all()) {
       const { name, state } = group;
       if (state.tombstones === undefined || this.#dispatchers.get(name)?.polls.size) continue;
       if (state.position >= this.#led.replica.state.stableOffset) continue;
       passTombstones(this.#led, group).catch((error) => this.attemptFailed(error));
     }
+  }
+
+  /** See `delivery/pruner.ts`. */
+  async prune(): Promise<void> {
+    await pruneState(this.#led);
+    for (const { name } of this.#led.table.all()) this.#changed(name);
+  }
+
+  /** Ends the frozen records of a child: see `groups/handover.ts`. */
+  async takeOver(group: string, outcomes: readonly JobOutcome[]): Promise<void> {
+    await this.#led.propose(
+      { kind: "take-over", group, outcomes },
+      "group-changed",
+      outcomes.length,
+    );
+    this.#changed(group);
   }
 
   /** Whether this leader has stopped delivering to the consumer group because an invariant is broken. */
@@ -580,7 +601,11 @@ export class GroupsHandle implements PartitionGroups {
   async move(group: string, offset: number, options: MoveOptions = {}): Promise<MoveResult> {
     const led = this.#led;
     const found = led.group(group);
-    const isCounted = !found.state.tombstones || (await readTombstones(led, found, offset));
+    const { lineage } = led.replica.state;
+    const isPlain = found.state.tombstones === undefined && lineage === undefined;
+    const isCounted = isPlain || (await readBacklog(led, found, offset));
+    // A move of the whole topic must reach the new partitions.
+    if (lineage?.raftIndex !== led.replica.state.lineage?.raftIndex) throw led.notLeader();
     const { state } = led.group(group);
     const keeps = keepsJobs(led, state, offset, options);
     const counting = keeps ? 0 : isCounted ? countSkipped(led, state, offset) : undefined;
@@ -591,14 +616,16 @@ export class GroupsHandle implements PartitionGroups {
       if (this.isFailed(group)) this.#dispatchers.delete(group);
       this.#changed(group);
     }
-    return { inFlightRecords: state.inFlight, skippedRecords: await counting };
+    return { inFlightRecords: state.running, skippedRecords: await counting };
   }
 
   listDeadLetters(group: string, from: number, limit: number): readonly DeadLetter[] {
+    this.#led.checkPruned();
     return listDeadLetters(this.#led.group(group).state, from, limit);
   }
 
   listRetrying(group: string, from: number, limit: number): readonly RetryingRecord[] {
+    this.#led.checkPruned();
     const { nowMs, clock } = this.#led;
     const { state } = this.#led.group(group);
     const failed = this.#retrying(state).map((record) => {
@@ -846,7 +873,7 @@ export class GroupsHandle implements PartitionGroups {
       ...lagOf(state, topic),
       delayedRecords: topic.delays.waiting.count,
       oldestOpenOffset: oldest,
-      inFlightRecords: state.inFlight,
+      inFlightRecords: state.running,
       waitingRecords: state.waiting + state.packed.retriedCount,
       deadLetters: state.deadLetterCount,
       blockingDeadLetters: countBlocking(state),

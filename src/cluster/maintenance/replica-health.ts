@@ -9,6 +9,7 @@ import type { LocalNode } from "../local-node.ts";
 import { splitTag } from "../peers/protocol.ts";
 import { askStanding, REPLICA_PROTOCOL, type ReplicaHandlers } from "../peers/replica-calls.ts";
 import type { DamagedReplica, LocalReplica } from "../replicas/reconciler.ts";
+import { splitGroupHandlers } from "../splits/consumer-groups.ts";
 import { CatalogueCheck } from "./catalogue-check.ts";
 import { HistoryChecks } from "./history-checks.ts";
 import { expiryHandlers } from "./key-expiry.ts";
@@ -119,6 +120,7 @@ export class ReplicaHealth {
       finishErasure: (wanted) => this.#node.purge.finish(wanted),
       ...keyIndexHandlers(this.#node),
       ...expiryHandlers(this.#node),
+      ...splitGroupHandlers(this.#node),
     };
     return REPLICA_PROTOCOL.serve(splitTag(request), (kind, fields) => handlers[kind](fields));
   }

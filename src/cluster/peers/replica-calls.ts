@@ -1,8 +1,11 @@
 /* The requests of PeerService.CallReplicas: `[tag u8]` and the fields. What a kind of request holds never changes. */
 
-import { type Decoded, FLAG, INTEGER, listOf, optional, struct } from "../../base/codec.ts";
+import { type Decoded, FLAG, INTEGER, listOf, optional, struct, TEXT } from "../../base/codec.ts";
 import { PASSED_LOG, TOUCHED_KEYS } from "../../topics/expiry/host.ts";
+import { OFFSETS } from "../../topics/groups/commands.ts";
+import { JOB_OUTCOME } from "../../topics/groups/handover.ts";
 import { FINGERPRINT } from "../../topics/state/fingerprints.ts";
+import { LINEAGE } from "../../topics/state/splits.ts";
 import { ERASED_TOMBSTONES } from "../../topics/state/tombstone-removal.ts";
 import type { PeerCalls } from "./peers.ts";
 import { joinTag, PeerProtocol, type RequestIn, type ResponseIn } from "./protocol.ts";
@@ -10,6 +13,9 @@ import { joinTag, PeerProtocol, type RequestIn, type ResponseIn } from "./protoc
 const ANSWER_MS = 2_000;
 
 const REPLICA = { partitionId: INTEGER, replicaId: INTEGER };
+
+/** The response is absent unless the replica has applied the split into so many partitions. */
+const SPLIT_PARTITION = { partitionId: INTEGER, partitionCount: INTEGER };
 
 const STANDING = struct({
   /** The replica has diverged or was outvoted, and never serves again. */
@@ -61,6 +67,15 @@ const REPLICA_CALLS = {
     request: struct({ partitionId: INTEGER, touched: TOUCHED_KEYS }),
     response: optional(PASSED_LOG),
   },
+  /** See `outcomesOf`. This call and the next two exist from feature level 26 on. */
+  jobOutcomes: {
+    tag: 75,
+    request: struct({ ...SPLIT_PARTITION, group: TEXT, offsets: OFFSETS }),
+    response: optional(listOf(JOB_OUTCOME)),
+  },
+  /** Whether a child still waits for such outcomes. */
+  hasFrozenJobs: { tag: 76, request: struct(SPLIT_PARTITION), response: optional(FLAG) },
+  lineage: { tag: 77, request: struct(SPLIT_PARTITION), response: optional(LINEAGE) },
 };
 
 export type ReplicaCalls = typeof REPLICA_CALLS;

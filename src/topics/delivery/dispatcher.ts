@@ -303,7 +303,7 @@ export class Dispatcher implements WaitingReader {
     // The phase comes first, because a closed topic calls `fail` from within `whenAppended`.
     this.#enter({ name: "waiting", cancel });
     if (state.halt !== undefined || !this.#groups.isCurrent(this.#name, state)) return;
-    if (this.#isOverQuota) return;
+    if (this.#isOverQuota || !this.#groups.isPruned) return;
     unsubscribe = replica.reader.waiting.whenAppended(this.#scanner.seenOffset, this);
   }
 
@@ -326,7 +326,7 @@ export class Dispatcher implements WaitingReader {
    */
   #deliverEarly(records: RecordSpans, state: GroupState): void {
     const { nextOffset: from, stableOffset } = this.#groups.replica.state;
-    if (state.position !== from || stableOffset !== from) return;
+    if (state.position !== from || stableOffset !== from || !this.#groups.isPruned) return;
     if (state.halt !== undefined || !this.#groups.isCurrent(this.#name, state)) return;
     if (planPacking(this.#groups, this.#groups.group(this.#name)) !== undefined) return;
     const [next, another] = this.#groups.appendsInFlight();
@@ -358,6 +358,7 @@ export class Dispatcher implements WaitingReader {
     const { halt } = state;
     this.#roundMs = this.#groups.nowMs;
     this.#respondToRetries(state);
+    if (!this.#groups.isPruned) return this.#deliverNothing(false);
     if (halt !== undefined && !state.hasQueueRules) {
       // The limit may not apply under the new rules, which any command brings into force.
       await this.#groups.propose({ kind: "tick" }, "ticked");
@@ -380,12 +381,8 @@ export class Dispatcher implements WaitingReader {
     }
     this.#isOverQuota = this.quota.room(state) === 0;
     const isWithheld = halt === "paused" || (halt !== "moving" && this.#isOverQuota);
-    if (halt === "moving" || isWithheld || !this.#groups.isCurrent(this.#name, state)) {
-      this.polls.settleAll();
-      for (const poll of this.polls) if (poll.triesOnce) this.giveUp(poll);
-      this.polls.expire(isWithheld && this.isSettled(state));
-      return false;
-    }
+    if (halt === "moving" || isWithheld || !this.#groups.isCurrent(this.#name, state))
+      return this.#deliverNothing(isWithheld && this.isSettled(state));
     if (this.#shouldLeaveBehind(state)) {
       this.polls.settleAll();
       await this.#groups.propose({ kind: "leave-behind", group: this.#name }, "group-changed");
@@ -454,6 +451,13 @@ export class Dispatcher implements WaitingReader {
       this.readiness.foundNothing(state, this.#scanner, this.#roundMs);
     const isAtEnd = picker.to >= this.#scanner.seenOffset && !this.#isHeldBack(picker.to);
     this.polls.expire(state.isQuiet && !this.#isDirty && isAtEnd);
+    return false;
+  }
+
+  #deliverNothing(isSettled: boolean): false {
+    this.polls.settleAll();
+    for (const poll of this.polls) if (poll.triesOnce) this.giveUp(poll);
+    this.polls.expire(isSettled);
     return false;
   }
 

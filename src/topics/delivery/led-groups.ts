@@ -13,12 +13,16 @@ import type { Group, GroupOutcome, GroupTable, LeaderClock } from "../groups/tab
 import type { PartitionMachine } from "../replica/partition-machine.ts";
 import type { ProposedCommand } from "../state/commands.ts";
 import type { CommandOutcome } from "../state/partition-state.ts";
+import type { PruneCommand } from "../state/prune-commands.ts";
 import type { DeadLetterMemory } from "./dead-letter-planner.ts";
 import { AppendTally } from "./gathering.ts";
 
 /** The memory that is accounted for a proposal, and for each offset in it. */
 const PROPOSAL_BYTES = 512;
 const OFFSET_BYTES = 32;
+
+/** A command with no more offsets may use the reserve of the journal. */
+const RESERVE_OFFSETS_MAX = 100;
 
 type OutcomeOf<K extends GroupOutcome["kind"]> = Extract<GroupOutcome, { readonly kind: K }>;
 
@@ -41,6 +45,8 @@ export class LedGroups {
   readonly replica: PartitionMachine;
   /** Consumer groups read only through this, so that they see delayed records when these are due. */
   readonly reader: GroupReader;
+  /** As {@link reader}, for the jobs that were running at a split. */
+  readonly foreignReader: GroupReader;
   readonly clock: Clock;
   readonly hasLevel: HasLevel;
   readonly deadLetterMemory: DeadLetterMemory;
@@ -69,6 +75,10 @@ export class LedGroups {
     this.topic = topic;
     this.replica = replica;
     this.reader = new GroupReader({ reader: replica.committedJobReader, state: replica.state });
+    this.foreignReader = new GroupReader({
+      reader: replica.foreignJobReader,
+      state: replica.state,
+    });
     this.clock = clock;
     this.hasLevel = hasLevel;
     this.deadLetterMemory = deadLetterMemory;
@@ -79,6 +89,25 @@ export class LedGroups {
   /** Whether this server leads the topic, and has applied everything that earlier leaders acknowledged. */
   get isLed(): boolean {
     return this.#raft.isLeaderReady;
+  }
+
+  /** False from a split until the state lists no foreign records. Deliveries and changes of jobs wait for that. */
+  get isPruned(): boolean {
+    return this.replica.state.lineage?.isPruned !== false;
+  }
+
+  /** @throws NOT_LEADER, after which the service tries again */
+  checkPruned(): void {
+    if (!this.isPruned) throw this.notLeader();
+  }
+
+  /** Trims wait for it, so it is accepted on a full disk. @throws the errors of `Replica.propose` */
+  async prune(command: PruneCommand): Promise<void> {
+    const count = command.offsets.length + command.lanes.length;
+    const bytes = PROPOSAL_BYTES + count * OFFSET_BYTES;
+    const options = { bytes, headroomBytes: 0, makesRoom: count <= RESERVE_OFFSETS_MAX };
+    const outcome = await this.#raft.propose({ kind: "prune", ...command }, options);
+    if (outcome.kind === "refused") throw refusalError(outcome, this.topic);
   }
 
   /** Yields the records of the appends and releases that are proposed and not applied yet. */

@@ -16,6 +16,7 @@ import type { PassedRange } from "../groups/passed-tally.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { LedGroups } from "./led-groups.ts";
 import { countLetters } from "./moves.ts";
+import { countOwnJobs } from "./own-job-counter.ts";
 import { countPassed } from "./passed-counter.ts";
 import { findTombstonesBelow } from "./skipped-tombstones.ts";
 
@@ -33,7 +34,8 @@ interface Loss {
 interface Tally extends Pick<GroupState, "overtaken" | "seekCount"> {
   readonly state: GroupState;
   readonly range: PassedRange;
-  readonly newCount: number;
+  /** The consumer group's position. */
+  readonly position: number;
   /** The passed records that do not fit between the trim and the position. It is used if the range cannot be read. */
   readonly passedMin: number;
   passedCount: number;
@@ -67,7 +69,7 @@ export class LossCount {
         overtaken,
         seekCount,
         range,
-        newCount: Math.max(0, distance),
+        position,
         passedMin: (passed.count ?? 0) + Math.min(0, distance),
         passedCount: 0,
         isRead: range.startOffset === range.endOffset,
@@ -78,8 +80,10 @@ export class LossCount {
 
   get needsRead(): boolean {
     return [...this.#tallies.values()].some(
-      ({ isRead, state }) =>
-        !isRead || state.tombstones?.covers(state.position, this.#endOffset) === false,
+      ({ isRead, position, state }) =>
+        !isRead ||
+        this.#groups.replica.state.ownJobs?.covers(position, this.#endOffset) === false ||
+        state.tombstones?.covers(state.position, this.#endOffset) === false,
     );
   }
 
@@ -100,7 +104,8 @@ export class LossCount {
     return [...this.#tallies].flatMap(([group, tally]) => {
       const { state, deliveredCount, isRead } = tally;
       if (!this.#groups.isCurrent(group, state) || state.seekCount !== tally.seekCount) return [];
-      const isExact = deliveredCount === undefined && this.#countSkipped(state) === 0;
+      const hasGaps = state.position < (this.#groups.replica.state.ownJobs?.end ?? 0);
+      const isExact = deliveredCount === undefined && this.#countSkipped(state) === 0 && !hasGaps;
       if (!state.lanes.hasPassed && isExact) return [];
       const passedCount = Math.max(tally.passedCount, isRead ? 0 : tally.passedMin);
       if (!isRead && passedCount < keysBehindOf(state)) return [];
@@ -129,7 +134,10 @@ export class LossCount {
     return count;
   }
 
-  #countUndelivered({ state, newCount, deliveredCount = 0 }: Tally, passedCount: number): number {
+  #countUndelivered({ state, position, deliveredCount = 0 }: Tally, passedCount: number): number {
+    const topic = this.#groups.replica.state;
+    const distance = topic.countDeliverable(position) - topic.countDeliverable(this.#beforeOffset);
+    const newCount = Math.max(0, distance);
     return Math.max(0, passedCount + newCount - deliveredCount - this.#countSkipped(state));
   }
 
@@ -138,6 +146,8 @@ export class LossCount {
   }
 
   async #readAll(): Promise<void> {
+    const groups = this.#groups;
+    await countOwnJobs(groups, () => this.#hasEnded).catch((error) => groups.attemptFailed(error));
     for (const [name, tally] of this.#tallies) {
       if (this.#hasEnded) return;
       await this.#read(name, tally).catch((error) => this.#groups.attemptFailed(error));

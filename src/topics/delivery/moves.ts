@@ -7,6 +7,7 @@ import type { GroupState } from "../groups/state.ts";
 import type { Group } from "../groups/table.ts";
 import type { MoveOptions } from "./calls.ts";
 import type { LedGroups } from "./led-groups.ts";
+import { countOwnJobs } from "./own-job-counter.ts";
 import { countPassed } from "./passed-counter.ts";
 import { findTombstonesBelow } from "./skipped-tombstones.ts";
 
@@ -29,12 +30,17 @@ export function keepsJobs(
   return to < position || isToTime || to < replica.state.stableOffset;
 }
 
-/** Prepares {@link countSkipped} for a consumer group that skips tombstones. @returns false if they cannot be read in time */
-export function readTombstones(groups: LedGroups, group: Group, to: number): Promise<boolean> {
+/** Prepares {@link countSkipped} if the backlog has skipped tombstones or foreign records. @returns false if it cannot be read in time */
+export async function readBacklog(groups: LedGroups, group: Group, to: number): Promise<boolean> {
   const endMs = groups.clock.monotonicMs() + COUNT_MS_MAX;
-  return findTombstonesBelow(groups, group, to, () => groups.clock.monotonicMs() >= endMs).catch(
-    (error: unknown) => groups.attemptFailed(error) ?? false,
-  );
+  const isOver = () => groups.clock.monotonicMs() >= endMs;
+  try {
+    await countOwnJobs(groups, isOver);
+    if (!groups.replica.state.isCountedFrom(group.state.position)) return false;
+    return await findTombstonesBelow(groups, group, to, isOver);
+  } catch (error) {
+    return groups.attemptFailed(error) ?? false;
+  }
 }
 
 /**

@@ -153,7 +153,9 @@ export class Quota {
 
   /** The shares of all partitions add up to the limit. */
   #shareOf(limit: number): number {
-    const { index, partitionCount } = this.#groups.layout();
+    const { index, partitionCount: known } = this.#groups.layout();
+    // The state can learn of a split before the catalogue of this server does.
+    const partitionCount = Math.max(known, this.#groups.replica.state.settings.partitions ?? 1);
     return Math.floor(limit / partitionCount) + Number(index < limit % partitionCount);
   }
 

@@ -52,6 +52,7 @@ export class Readiness implements WaitingReader {
     const group = this.#groups.group(this.#name);
     const { state } = group;
     const { halt } = state;
+    if (!this.#groups.isPruned) return false;
     if (halt === "dead-letters") return true;
     if (halt === "moving" || halt === "paused") return false;
     if (!this.#groups.isCurrent(this.#name, state)) return false;

@@ -1,5 +1,5 @@
 import type { Clock } from "../../base/environment.ts";
-import { hasReason } from "../../base/errors.ts";
+import { hasReason, ProglogError } from "../../base/errors.ts";
 import { type HasLevel, LEVELS } from "../../base/features.ts";
 import { Serial } from "../../base/serial.ts";
 import { KIB, MIB } from "../../base/units.ts";
@@ -125,7 +125,8 @@ export class Releaser implements PartitionDelays {
     return this.#turns.run(async () => {
       // A release whose outcome was unknown can still be applied first.
       for (;;) {
-        const { delays, nextOffset } = this.#replica.state;
+        const { delays, lineage, nextOffset } = this.#replica.state;
+        if (lineage?.isPruned === false) throw notPruned();
         const waiting = offsets.filter((offset) => delays.waiting.has(offset));
         if (waiting.length === 0) return 0;
         const outcome = await this.#propose(nextOffset, waiting.map(cancellationOf), []);
@@ -204,7 +205,8 @@ export class Releaser implements PartitionDelays {
   }
 
   get #hasWork(): boolean {
-    const { delays, isRestoring } = this.#replica.state;
+    const { delays, isRestoring, lineage } = this.#replica.state;
+    if (lineage?.isPruned === false) return false;
     return delays.waiting.count > 0 && !isRestoring && !this.#isClosed && this.#raft.isLeaderReady;
   }
 
@@ -239,7 +241,7 @@ export class Releaser implements PartitionDelays {
   }
 
   async #releaseDue(): Promise<void> {
-    const { delays, nextOffset: seenOffset, staged } = this.#replica.state;
+    const { delays, lineage, nextOffset: seenOffset, staged } = this.#replica.state;
     const nowMs = this.#nowMs();
     const startMs = this.#clock.monotonicMs();
     if (delays.waiting.soonestMs > nowMs || startMs < this.#pausedUntilMs) return;
@@ -249,6 +251,8 @@ export class Releaser implements PartitionDelays {
     if (delays.waiting.soonestMs > untilMs) return this.#pause(PAUSE_MS);
     const due = delays.waiting.due(untilMs, RELEASE_RECORDS_MAX, this.#corrupt);
     const { copies, lost } = await this.#read(due);
+    // The records of a split partition are released once it is pruned.
+    if (lineage?.isPruned === false || lineage !== this.#replica.state.lineage) return;
     // A trim may have removed some of them during the reads.
     const kept = [...copies].filter(([offset]) => delays.waiting.has(offset));
     if (kept.length + lost.length === 0) return this.#pause(CHECK_MS);
@@ -315,6 +319,11 @@ export class Releaser implements PartitionDelays {
       return undefined;
     }
   }
+}
+
+function notPruned(): ProglogError {
+  const message = "Cannot cancel delayed records at the moment: their partition is being split";
+  return new ProglogError("NOT_LEADER", message, { metadata: { outcome: "none" } });
 }
 
 /** Reasons for which a proposal fails that are reported elsewhere. */

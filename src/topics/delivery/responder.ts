@@ -48,6 +48,11 @@ export class Responder {
     const cached = this.#ahead.take(delivered.offsets, waiting.bytesMax);
     const taken = new TakenRecords(delivered, this.#limitsOf(waiting), runs, cached);
     for (let lost = await this.#fill(taken); lost !== undefined; lost = await this.#fill(taken)) {
+      if (lost === "removed" && this.#precedesSplit(delivered)) {
+        // The record may be foreign, and is then delivered by its own partition.
+        taken.releaseRest();
+        break;
+      }
       taken.leave(lost);
       if (lost === "removed") continue;
       // When a record fails, the later ones of its key are not the member's any more.
@@ -70,7 +75,9 @@ export class Responder {
     if (delivered === undefined || delivered.offsets.length === 0) return NOTHING_RECEIVED;
     const hasResponded = delivered.deliveryId >= this.#respondedFromId;
     const taken = new TakenRecords(delivered, this.#limitsOf({ bytesMax }));
-    await this.#fill(taken);
+    const { foreignReader, replica } = this.#groups;
+    if (!this.#precedesSplit(delivered)) await this.#fill(taken);
+    else await replica.backlogMemory.inTurn(() => this.#fillFromFiles(taken, foreignReader));
     const read = taken.finish();
     return await this.#settleOmitted(
       member,
@@ -84,6 +91,10 @@ export class Responder {
     const taken = new TakenRecords(delivered, waiting);
     taken.releaseRest();
     return await this.#settleOmitted(waiting.member, delivered, taken.finish());
+  }
+
+  #precedesSplit({ deliveryId }: Delivered): boolean {
+    return this.#groups.table.get(this.#name)?.state.handover?.includes(deliveryId) === true;
   }
 
   #limitsOf({ bytesMax, memory }: Pick<WaitingMember, "bytesMax" | "memory">) {
@@ -109,11 +120,14 @@ export class Responder {
     return undefined;
   }
 
-  async #fillFromFiles(taken: TakenRecords): Promise<Loss | undefined> {
+  async #fillFromFiles(
+    taken: TakenRecords,
+    reader = this.#groups.reader,
+  ): Promise<Loss | undefined> {
     let offeredEnd = 0;
     for (let offset = taken.take(); offset !== undefined; offset = taken.take()) {
       if (taken.hasRead(offset)) return "removed";
-      const run = await readNext(this.#groups.reader, taken);
+      const run = await readNext(reader, taken);
       if (run === undefined || run === "damaged") return run ?? "removed";
       const { decoded } = run;
       if (!taken.add(run)) return "removed";

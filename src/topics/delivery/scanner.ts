@@ -122,12 +122,14 @@ export class Scanner {
   async #scanFiles(scan: Scan): Promise<void> {
     for (let from = this.#scanMemory(scan); from !== undefined; from = this.#scanMemory(scan)) {
       const { scanRecords } = scan.picker;
+      const { lineage } = this.#groups.replica.state;
       const run = await this.#groups.reader.readRun(from, {
         recordsMax: Math.max(scanRecords, AHEAD_RECORDS),
         bytesMax: scanRecords < AHEAD_RECORDS ? AHEAD_BYTES_MAX : SCAN_BYTES_MAX,
         waiter: this.#waiter,
       });
-      if (!this.#offer(scan, run, from)) return;
+      // A read that began before a split has foreign records, and must not be kept.
+      if (lineage !== this.#groups.replica.state.lineage || !this.#offer(scan, run, from)) return;
     }
   }
 

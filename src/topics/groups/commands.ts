@@ -12,13 +12,14 @@ import {
   writeU32,
   writeVarint,
 } from "../../base/bytes.ts";
-import { type Decoded, FLAG, INTEGER, listOf, struct, TEXT } from "../../base/codec.ts";
+import { type Codec, type Decoded, FLAG, INTEGER, listOf, struct, TEXT } from "../../base/codec.ts";
 import {
   GROUP_SETTING_TABLE,
   type GroupSettingName,
   type GroupSettings,
 } from "../definitions/settings.ts";
 import type { PackedBytes } from "./dead-letters/packed-letters.ts";
+import { JOB_OUTCOME, type JobOutcome } from "./handover.ts";
 import { JOB_CHANGE, type JobChange } from "./jobs/commands.ts";
 import type { Lane } from "./lane.ts";
 
@@ -32,6 +33,8 @@ const KIND_CHANGE_JOB = 16;
 const KIND_CHANGE_JOB_WHEN_FULL = 17;
 /** The kind of `change-job` with `includesRunning`. */
 const KIND_CANCEL_RUNNING = 18;
+const KIND_TAKE_OVER = 19;
+const KIND_END_HANDOVER = 20;
 /** Precedes a `create-group` or `update-group` that may oversubscribe the topic. */
 const KIND_OVERSUBSCRIBE = 32;
 /** Precedes a command with `storesFailures`. */
@@ -42,6 +45,8 @@ const KIND_QUEUE_RULES = 34;
 const KIND_RENEW_BATCHES = 35;
 /** Precedes a `move-group` or `rewind-group` with `keepsTimes`. */
 const KIND_KEEP_TIMES = 36;
+
+const JOB_OUTCOMES = listOf(JOB_OUTCOME);
 
 /** The flags of a delivery. */
 const IS_EARLY = 1;
@@ -185,6 +190,9 @@ type GroupChange =
   /** See `delivery/dead-letter-planner.ts`. */
   | ({ readonly kind: "pack-dead-letters"; readonly group: string } & PackedBytes)
   | { readonly kind: "unpack-dead-letters"; readonly group: string; readonly count: number }
+  /** See `handover.ts`. */
+  | { readonly kind: "take-over"; readonly group: string; readonly outcomes: readonly JobOutcome[] }
+  | { readonly kind: "end-handover"; readonly group: string }
   /** Only advances the groups' clock. */
   | { readonly kind: "tick" }
   | SettleCommand
@@ -259,6 +267,8 @@ const KINDS = [
  *     16 job    [group][see JOB_CHANGE]. Since feature level 18
  *     17        as 16, without increasing the number of deferred changes. Since feature level 19
  *     18 cancel [as 17 u8], then as 16. It also cancels a running job. Since feature level 21
+ *     19 take   [group][count] per running job of a split  [see JOB_OUTCOME]. Since feature level 26
+ *     20 end    [group]. It forgets those outcomes. Since feature level 26
  *     32        a command of kind 10 or 2, which may oversubscribe the topic. Since feature level 9
  *     33        a command of another kind, which stores the details of failures. Since feature level 14
  *     34        [partitions], then as 33. The rules of feature level 18 apply from this command on
@@ -279,6 +289,14 @@ export function writeGroupCommand(writer: ByteWriter, command: GroupCommand): vo
     if (includesRunning) FLAG.write(writer.u8(KIND_CANCEL_RUNNING), isMemoryFull);
     else writer.u8(isMemoryFull ? KIND_CHANGE_JOB_WHEN_FULL : KIND_CHANGE_JOB);
     JOB_CHANGE.write(writer.text(command.group), command);
+    return;
+  }
+  if (command.kind === "take-over") {
+    JOB_OUTCOMES.write(writer.u8(KIND_TAKE_OVER).text(command.group), command.outcomes);
+    return;
+  }
+  if (command.kind === "end-handover") {
+    writer.u8(KIND_END_HANDOVER).text(command.group);
     return;
   }
   const isSetting = command.kind === "create-group" || command.kind === "update-group";
@@ -380,6 +398,9 @@ function readOfKind(reader: ByteReader, number: number): GroupCommand {
   if (number === KIND_CHANGE_JOB_WHEN_FULL) return readJobChange(reader, true);
   if (number === KIND_CANCEL_RUNNING)
     return { ...readJobChange(reader, FLAG.read(reader)), includesRunning: true };
+  if (number === KIND_TAKE_OVER)
+    return { kind: "take-over", group: reader.text(), outcomes: JOB_OUTCOMES.read(reader) };
+  if (number === KIND_END_HANDOVER) return { kind: "end-handover", group: reader.text() };
   const kind = KINDS[number];
   if (kind === undefined) {
     throw new NewerFormatError(`A consumer group command has the unknown kind ${number}`);
@@ -563,6 +584,9 @@ export function readOffsets(reader: ByteReader): number[] {
   const count = reader.varint();
   return count === 0 ? [] : readRises(reader, reader.varint(), count);
 }
+
+/** Rising offsets. */
+export const OFFSETS: Codec<readonly number[]> = { write: writeOffsets, read: readOffsets };
 
 /** Returns the index of the first of these rising offsets that is at least `offset`. */
 export function firstFrom(offsets: readonly number[], offset: number): number {

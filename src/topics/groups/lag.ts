@@ -9,13 +9,14 @@ import type { GroupState } from "./state.ts";
 export interface Lag {
   /** While `blockedRecords` is unknown, each lane that is behind counts as one record. */
   readonly lagRecords: number;
-  /** Those of them that wait for an earlier record of their lane. It is undefined until they have been counted. */
+  /** Those of them that wait for an earlier record of their lane. It is undefined while the lag is an estimate. */
   readonly blockedRecords: number | undefined;
 }
 
 /** See `PartitionState`. */
 interface CountedTopic {
   countDeliverable(offset: number): number;
+  isCountedFrom?(offset: number): boolean;
 }
 
 /** Counts the records from the position up to `end`, without the tombstones that are known to be skipped. */
@@ -30,10 +31,10 @@ export function lagOf(state: GroupState, topic: CountedTopic): Lag {
   const { count } = state.passed;
   const canceled = countCanceled(state);
   const counted =
-    countNew(state, topic) + state.inFlight + state.waiting + state.packed.retriedCount;
+    countNew(state, topic) + state.running + state.waiting + state.packed.retriedCount;
   const others = Math.max(0, counted - (canceled.all - canceled.passed));
-  if (count === undefined) {
-    return { lagRecords: others + keysBehindOf(state), blockedRecords: undefined };
+  if (count === undefined || topic.isCountedFrom?.(state.position) === false) {
+    return { lagRecords: others + (count ?? keysBehindOf(state)), blockedRecords: undefined };
   }
   const passedRecords = Math.max(0, count - canceled.passed);
   let blockedRecords = passedRecords;

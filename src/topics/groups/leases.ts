@@ -97,6 +97,12 @@ export class Leases {
     if (delivery.inFlight === 0) this.#deliveries.delete(id);
   }
 
+  /** Takes all deliveries from their members, which the caller forgets. */
+  disown(): void {
+    for (const [id, delivery] of this.#deliveries)
+      this.#deliveries.set(id, { ...delivery, member: "" });
+  }
+
   /** Encodes the IDs of the deliveries with `countsExpiry`, like offsets. */
   saveCounted(): Uint8Array | undefined {
     const ids = [...this.#deliveries].filter(([, one]) => one.countsExpiry).map(([id]) => id);

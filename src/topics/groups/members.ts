@@ -102,6 +102,11 @@ export class Members implements Iterable<readonly [string, Member]> {
     return member;
   }
 
+  clear(): void {
+    this.#byName.clear();
+    this.latest = undefined;
+  }
+
   /** Forgets the member that has been idle for longest, if there is one. */
   #evict(): void {
     for (const [name, { inFlight }] of this.#byName) {

@@ -29,6 +29,9 @@ export const WAITING = 1;
 export const DEAD_LETTER = 2;
 export const DONE = 3;
 
+/** The `deliveryId` of a record that no settlement matches. */
+export const NO_DELIVERY = -1;
+
 /** A record that was delivered and is not finished. Invariant: its offset is below the consumer group's position. */
 export interface OpenRecord {
   readonly offset: number;

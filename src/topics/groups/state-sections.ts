@@ -16,6 +16,7 @@ const NAMES = [
   "cancelRequests",
   "rewind",
   "clockStart",
+  "handover",
 ] as const;
 
 /** A section with nothing to store is undefined. */

@@ -4,6 +4,7 @@ import type { CancelRequests } from "./cancel-requests.ts";
 import type { DeliverCommand, SettleCommand } from "./commands.ts";
 import type { PackedBytes, PackedLetters } from "./dead-letters/packed-letters.ts";
 import { packLetters, unpackLetters } from "./dead-letters/packing.ts";
+import type { Handover, JobOutcome } from "./handover.ts";
 import type { JobLedger } from "./jobs/ledger.ts";
 import type { LaneView } from "./lanes.ts";
 import type { Members } from "./members.ts";
@@ -19,18 +20,21 @@ import {
   heldBy,
   resume,
 } from "./state/deliveries.ts";
+import { becomeChild, beginHandover } from "./state/handing-over.ts";
 import { cancel, postpone, release, requestCancel } from "./state/interventions.ts";
 import { moveIfIdle, trim } from "./state/positions.ts";
+import { type Pruning, prune } from "./state/pruning.ts";
 import { endLeases } from "./state/returns.ts";
 import { restore, save } from "./state/saving.ts";
 import { type Settled, settle } from "./state/settlements.ts";
 import { leaveBehind, strandedRuns } from "./state/stranded.ts";
+import { takeOver } from "./state/taking-over.ts";
 import { truncated } from "./state/truncation.ts";
 import type { SavedState } from "./state-format.ts";
 import type { Suspects } from "./suspects.ts";
 import { TombstoneTally } from "./tombstone-tally.ts";
 
-export type { Delivered, GroupCounters, HeldRecords, Settled };
+export type { Delivered, GroupCounters, HeldRecords, Pruning, Settled };
 
 /** The reason for which a consumer group delivers no new records. */
 export type Halt = "moving" | "paused" | "dead-letters" | "open" | "keys";
@@ -151,6 +155,16 @@ export class GroupState {
   /** The number of open records that are in flight. */
   get inFlight(): number {
     return this.#data.inFlight;
+  }
+
+  /** As {@link inFlight}, without the foreign records, which count in their own partitions. */
+  get running(): number {
+    return this.#data.inFlight - (this.#data.handover?.foreignCount ?? 0);
+  }
+
+  /** It is undefined unless jobs were running at a split, and not all children have their outcomes. */
+  get handover(): Handover | undefined {
+    return this.#data.handover;
   }
 
   /** The number of open records that wait for a delivery. */
@@ -458,6 +472,27 @@ export class GroupState {
    */
   trim(before: number, total?: number): void {
     trim(this.#data, before, total);
+  }
+
+  split(): void {
+    beginHandover(this.#data);
+  }
+
+  becomeChild(): void {
+    becomeChild(this.#data);
+  }
+
+  prune(pruning: Pruning): void {
+    prune(this.#data, pruning);
+  }
+
+  takeOver(outcomes: readonly JobOutcome[]): void {
+    takeOver(this.#data, outcomes);
+  }
+
+  /** Forgets the outcomes, which all children have. */
+  endHandover(): void {
+    if (this.#data.handover?.running.size === 0) this.#data.handover = undefined;
   }
 
   /** Returns a copy without the records from `end` on, which must be below the position. */

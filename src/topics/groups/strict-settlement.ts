@@ -68,5 +68,6 @@ export function planHold(
 }
 
 function isOf(state: GroupState, offset: number, deliveryId: number): boolean {
+  if (state.handover?.freezes(deliveryId)) return false;
   return state.recordAt(offset, deliveryId)?.deliveryId === deliveryId;
 }

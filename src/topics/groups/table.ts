@@ -17,7 +17,13 @@ import type {
 import { changeJob, deliverJobs, type JobChanged, startLedger } from "./jobs/changes.ts";
 import { oldestOpenOf } from "./lag.ts";
 import { exceededBy, GROUPS_MAX, RESERVED_MAX, SharedLimits } from "./shared-limits.ts";
-import { type Delivered, type GroupCounters, GroupState, type Settled } from "./state.ts";
+import {
+  type Delivered,
+  type GroupCounters,
+  GroupState,
+  type Pruning,
+  type Settled,
+} from "./state.ts";
 import { forBackup, readGroupState, writeGroupState } from "./state-format.ts";
 import { readSections, writeSections } from "./state-sections.ts";
 import { planSettlement } from "./strict-settlement.ts";
@@ -276,6 +282,12 @@ export class GroupTable {
       case "delete-group":
         this.#groups.delete(group.name);
         return { kind: "group-deleted" };
+      case "take-over":
+        state.takeOver(command.outcomes);
+        return { kind: "group-changed", group };
+      case "end-handover":
+        state.endHandover();
+        return { kind: "group-changed", group };
       case "leave-behind":
         state.leaveBehind();
         return { kind: "group-changed", group };
@@ -360,6 +372,36 @@ export class GroupTable {
       if (from === undefined) group.state.trim(before, totals?.get(group.name));
       else group.state.trim(Math.min(from, before));
       group.state.moveIfIdle();
+      this.#changed(group);
+    }
+    this.limits.update(this.#groups);
+  }
+
+  /** Whether jobs were running at the last split, and not all children have their outcomes. */
+  get hasHandover(): boolean {
+    return [...this.#groups.values()].some(({ state }) => state.handover !== undefined);
+  }
+
+  /** Notes that the partition has been split: see `handover.ts`. */
+  split(): void {
+    if (this.isEmpty) return;
+    // Only then are the sections of a state saved.
+    this.#counters.hasQueueRules = true;
+    for (const { state } of this.#groups.values()) state.split();
+    this.#reset();
+  }
+
+  /** Turns a copy of a parent's table at its split into that of a child. */
+  becomeChild(): void {
+    for (const { state } of this.#groups.values()) state.becomeChild();
+    // The child's terms are not those of its parent.
+    if (!this.isUnused) this.#clock = NO_CLOCK;
+    this.#reset();
+  }
+
+  prune(pruningOf: (name: string) => Pruning): void {
+    for (const group of this.#groups.values()) {
+      group.state.prune(pruningOf(group.name));
       this.#changed(group);
     }
     this.limits.update(this.#groups);

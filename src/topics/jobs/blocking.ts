@@ -54,7 +54,7 @@ export async function countJobs(groups: LedGroups, group: Group): Promise<JobCou
   for (const record of state.keptRecords()) {
     if (blockingStateOf(record, nowMs) === "retrying") retrying += 1;
   }
-  const running = state.inFlight;
+  const { running } = state;
   const others = Math.max(0, lagRecords - running - retrying);
   const blockedByDeadLetter = Math.min(blocked["dead-letter"], others);
   const blockedByRetry = Math.min(blocked.retrying, others - blockedByDeadLetter);

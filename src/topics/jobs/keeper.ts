@@ -13,6 +13,7 @@ import type { StoredRecord } from "../records/reads.ts";
 import type { CommandOf, ProposedCommand } from "../state/commands.ts";
 import { erasesKeys } from "../state/erasure-point.ts";
 import type { CommandOutcome } from "../state/partition-state.ts";
+import type { Lineage } from "../state/splits.ts";
 import { type Corrupt, findUnfinished, type Needing } from "./unfinished-records.ts";
 
 /** A run ends after this many copies or bytes, because a read of one job reads its whole run. */
@@ -95,6 +96,8 @@ class Pass implements KeepingTrim {
   readonly #raft: Raft;
   readonly #nowUs: number;
   readonly #term: number;
+  /** A split changes which jobs the partition has. */
+  readonly #lineage: Lineage | undefined;
   /** The topic's first and next offset when the pass began. */
   readonly #startOffset: number;
   readonly #seenOffset: number;
@@ -114,6 +117,7 @@ class Pass implements KeepingTrim {
     this.beforeOffset = beforeOffset;
     this.#nowUs = nowUs;
     this.#term = raft.term;
+    this.#lineage = groups.replica.state.lineage;
     this.#startOffset = groups.replica.state.startOffset;
     this.#seenOffset = groups.replica.state.nextOffset;
     this.#holders = this.#findHolders();
@@ -138,6 +142,7 @@ class Pass implements KeepingTrim {
   /** Only a seek, a new hold or the retry of an expired dead letter gives a group a job that this pass has not seen. */
   get #isComplete(): boolean {
     const { replica } = this.#groups;
+    if (replica.state.lineage !== this.#lineage) return false;
     if (this.#raft.term !== this.#term || replica.state.startOffset !== this.#startOffset)
       return false;
     return this.#findHolders().every(({ group, keptFrom, state, seekCount }) => {
@@ -157,6 +162,7 @@ class Pass implements KeepingTrim {
   }
 
   async run(): Promise<void> {
+    this.#groups.checkPruned();
     if (this.#holders.length === 0) return;
     const runs = this.#groups.replica.state.kept.runs
       .filter(({ from, copyOffset }) => from < this.#startOffset && copyOffset < this.beforeOffset)
@@ -266,6 +272,7 @@ class Pass implements KeepingTrim {
   }
 
   async #propose({ copies, bytes }: Entry): Promise<KeepingTrim["stop"]> {
+    if (this.#groups.replica.state.lineage !== this.#lineage) return "paused";
     const command = { kind: "keep-jobs", seenOffset: this.#seenOffset, copies } as const;
     const makesRoom = this.#passBytes <= RESERVE_PASS_BYTES;
     const options = { bytes, ...(this.#isDiskFull && { makesRoom, headroomBytes: bytes }) };

@@ -101,6 +101,15 @@ export class ScheduleTable {
     return { kind: "schedule", schedule };
   }
 
+  /** Removes the schedules that another partition has. They do not count as deleted. */
+  drop(isForeign: (name: string) => boolean): void {
+    for (const [name, schedule] of this.#byName) {
+      if (!isForeign(name)) continue;
+      this.#memoryBytes -= memoryBytesOf(schedule);
+      this.#byName.delete(name);
+    }
+  }
+
   /** Notes the occurrences among appended records, whichever version of a library has appended them. */
   noteAppended(records: RecordSpans & { readonly firstOffset: number }, fromOffset: number): void {
     const { bytes, starts, ends, count, firstOffset } = records;

@@ -53,6 +53,7 @@ import {
 } from "./batches.ts";
 import { WALKED_DEADLINES } from "./deadlines.ts";
 import { ERASURE_STEP, PROMISED_ERASURE } from "./erasure-point.ts";
+import { PRUNING } from "./prune-commands.ts";
 import { RECORD_SIZES } from "./record-sizes.ts";
 import { ERASED_TOMBSTONES } from "./tombstone-removal.ts";
 
@@ -271,6 +272,8 @@ const SINGLE_COMMANDS = {
   "walked-deadlines": [67, WALKED_DEADLINES],
   /** Divides this partition, whose topic now has `count` of them (`split-commands.ts`). */
   split: [72, struct({ partition: INTEGER, count: INTEGER })],
+  /** Drops foreign records from the state after a split (`prune-commands.ts`). */
+  prune: [77, PRUNING],
 } as const satisfies CommandFormats;
 
 type SingleCommand = OfKind<typeof SINGLE_COMMANDS>;
@@ -546,6 +549,7 @@ const MAKING_ROOM: ReadonlySet<string> = new Set([
   "trim-counted",
   "trim-keeping",
   "keep-jobs",
+  "prune",
   "settings",
   "settings-promising",
   "archived",

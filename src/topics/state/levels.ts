@@ -28,6 +28,7 @@ export function refusalOfCommand(
     return levelRefusal(hasLevel, LEVELS.keyExpiry, "give a key a time to live");
   if (
     command.kind === "split" ||
+    command.kind === "prune" ||
     (command.kind === "append" && command.partitionCount !== undefined)
   )
     return levelRefusal(hasLevel, LEVELS.splits, "split a partition");
@@ -69,6 +70,9 @@ function refusalOfGroupCommand(
       return command.keepsTimes
         ? levelRefusal(hasLevel, LEVELS.keptTimes, "keep the times of jobs in a move")
         : undefined;
+    case "take-over":
+    case "end-handover":
+      return levelRefusal(hasLevel, LEVELS.splits, "split a partition");
     default:
       return undefined;
   }

@@ -14,6 +14,7 @@ import { type DelayTable, TOO_MANY_DELAYED, WAITING_RECORDS_MAX } from "../delay
 import type { GroupCommand } from "../groups/commands.ts";
 import type { JobEffects, RecentRequests } from "../groups/jobs/commands.ts";
 import type { KafkaOffsetTable } from "../groups/kafka-offsets.ts";
+import { OwnJobs } from "../groups/own-jobs.ts";
 import type { GroupOutcome, GroupTable, LeaderClock } from "../groups/table.ts";
 import { type Deletion, EndedIds } from "../producers/ended-ids.ts";
 import { latestTimeUs } from "../producers/id-clock.ts";
@@ -51,6 +52,7 @@ import {
   raiseStartOffset,
   removableEndOf,
 } from "./partition-data.ts";
+import { isForeignSchedule, NOT_PRUNED, precedesPruning, prune } from "./prune-commands.ts";
 import type { RecordSizes } from "./record-sizes.ts";
 import { endRestore, restoreBlock, restoreStatePiece } from "./restore-commands.ts";
 import type { RestoredOutcome, RestorePoint } from "./restore-point.ts";
@@ -83,6 +85,7 @@ export type CommandOutcome =
   | ScheduleOutcome
   | RestoredOutcome
   | SplitOutcome
+  | { readonly kind: "pruned" }
   | Refusal;
 
 /** If it is no duplicate, the command's records are written at `firstOffset`, except for `duplicates`. */
@@ -148,6 +151,7 @@ const keyHash: KeyHash = { high: 0, low: 0 };
  */
 export class PartitionState {
   #data: PartitionData;
+  #ownJobs: { readonly of: Lineage["splits"]; readonly jobs: OwnJobs } | undefined;
 
   constructor(known: KnownExtent) {
     const data = newPartitionData(known);
@@ -210,12 +214,35 @@ export class PartitionState {
 
   /**
    * The number of records from `offset` on that a consumer group will get, including those behind an open transaction. A
-   * delayed record counts by its copy.
+   * delayed record counts by its copy. The foreign records are subtracted by {@link ownJobs}.
    */
   countDeliverable(offset: number): number {
-    const { nextOffset, transactions } = this.#data;
-    const committedCount = transactions.countCommitted(offset, nextOffset);
-    return Math.max(0, committedCount - this.#countUndeliverable(offset, nextOffset));
+    const foreignCount = this.ownJobs?.countForeign(offset) ?? 0;
+    return Math.max(0, this.#countJobs(offset, this.#data.nextOffset) - foreignCount);
+  }
+
+  #countJobs(from: number, end: number): number {
+    const committedCount = this.#data.transactions.countCommitted(from, end);
+    return Math.max(0, committedCount - this.#countUndeliverable(from, end));
+  }
+
+  /** It is undefined without a split. */
+  get ownJobs(): OwnJobs | undefined {
+    const splits = this.#data.lineage?.splits;
+    const last = splits?.at(-1);
+    if (splits === undefined || last === undefined) return undefined;
+    if (this.#ownJobs?.of !== splits) {
+      const countAll = (from: number, end: number) => this.#countJobs(from, end);
+      const jobs = new OwnJobs(last.offset, last.countBefore / last.count, countAll);
+      this.#ownJobs = { of: splits, jobs };
+    }
+    return this.#ownJobs.jobs;
+  }
+
+  /** Whether the jobs of a consumer group at this position are known not to include foreign ones. */
+  isCountedFrom(position: number): boolean {
+    const { lineage } = this.#data;
+    return lineage === undefined || (lineage.isPruned && this.ownJobs?.covers(position) === true);
   }
 
   /** The committed records in [from, end) that no consumer group gets. */
@@ -224,11 +251,12 @@ export class PartitionState {
     return delays.originals.countBetween(from, end) + streamRecords.countBetween(from, end);
   }
 
-  /** The first offset from `offset` on that is neither aborted, nor known to be in {@link streamRecords} or that set of `DelayTable`. */
+  /** The first offset from `offset` on that is neither aborted, nor known to be in {@link streamRecords} or that set of `DelayTable`. With "originals", it also skips foreign jobs. */
   skipHidden(offset: number, hidden: "originals" | "copies"): number {
     const { delays, streamRecords, transactions } = this.#data;
     for (let at = offset; ;) {
-      const next = transactions.aborted.skip(streamRecords.skip(delays[hidden].skip(at)));
+      const own = hidden === "originals" ? (this.ownJobs?.skip(at) ?? at) : at;
+      const next = transactions.aborted.skip(streamRecords.skip(delays[hidden].skip(own)));
       if (next === at) return at;
       at = next;
     }
@@ -543,10 +571,13 @@ export class PartitionState {
       case "group": {
         const { atMs, clockUs, command: change } = command;
         const clock = { term, atMs };
+        const isHeld = data.lineage?.isPruned === false && !precedesPruning(change, data);
+        if (isHeld && change.kind !== "deliver") return NOT_PRUNED;
         const isLate =
           change.kind === "deliver" &&
-          change.isEarly &&
-          (change.to !== data.nextOffset || change.to !== removableEndOf(data));
+          (isHeld ||
+            (change.isEarly &&
+              (change.to !== data.nextOffset || change.to !== removableEndOf(data))));
         if (!isLate) return this.#changeGroups(change, clock, clockUs);
         data.groups.apply({ ...change, kind: "tick" }, clock, clockUs, data.staged, data.ids);
         return { kind: "delivered", delivered: undefined };
@@ -579,6 +610,8 @@ export class PartitionState {
         return { kind: "compacted" };
       case "split":
         return split(data, command, raftIndex);
+      case "prune":
+        return prune(data, command);
       case "release":
         return this.#release(command);
       case "change-delayed":
@@ -596,8 +629,10 @@ export class PartitionState {
         data.kafkaProducers.forgetIdle(command.beforeUs, data.transactions);
         return { kind: "forgotten" };
       case "register-schedule":
+        if (isForeignSchedule(data.lineage, command.name)) return NOT_PRUNED;
         return data.schedules.register(command);
       case "delete-schedule":
+        if (isForeignSchedule(data.lineage, command.name)) return NOT_PRUNED;
         return data.schedules.delete(command.name);
       case "kafka-offset": {
         const verdict = data.kafkaOffsets.apply(command, command.clockUs);
@@ -619,7 +654,7 @@ export class PartitionState {
       return { kind: "job-changed", isChanged: false };
     const { aborted } = data.transactions;
     const hidesAny = !data.delays.isUnused || data.streamRecords.end > 0 || aborted.rangeCount > 0;
-    const isSkipping = change.kind === "deliver" && hidesAny;
+    const isSkipping = change.kind === "deliver" && (hidesAny || data.lineage !== undefined);
     const state = isSkipping ? data.groups.get(change.group)?.state : undefined;
     const from = state?.position ?? 0;
     const outcome = data.groups.apply(
@@ -631,6 +666,9 @@ export class PartitionState {
     );
     state?.passed.skipped(this.#countUndeliverable(from, state.position));
     state?.passed.skipped(aborted.countBetween(from, state.position));
+    const own = state?.lanes.hasPassed ? this.ownJobs : undefined;
+    if (own?.covers(from, state?.position) === false) state?.passed.reset();
+    else state?.passed.skipped(own?.countForeign(from, state.position) ?? 0);
     if (effects && outcome.kind === "job-changed" && outcome.isChanged) this.#jobChanged(effects);
     return outcome;
   }
@@ -645,7 +683,7 @@ export class PartitionState {
     const data = this.#data;
     // An erasure that the leader has not seen would miss the copies of its records.
     const isOutdated = Math.max(data.delays.copies.end, data.keyErasure.endOffset) > seenOffset;
-    if (isOutdated) return this.#appendCopies([], clockUs);
+    if (isOutdated || data.lineage?.isPruned === false) return this.#appendCopies([], clockUs);
     const outcome = this.#appendCopies(copies, clockUs);
     const lostCount = data.delays.drop(lost);
     if (lostCount > 0) for (const { state } of data.groups.all()) state.loseDelayed(lostCount);
@@ -653,7 +691,8 @@ export class PartitionState {
   }
 
   #keepJobs({ seenOffset, copies, clockUs }: CommandOf<"keep-jobs">): DueOutcome {
-    const isOutdated = this.#data.keyErasure.endOffset > seenOffset;
+    const { keyErasure, lineage } = this.#data;
+    const isOutdated = keyErasure.endOffset > seenOffset || lineage?.isPruned === false;
     return this.#appendCopies(isOutdated ? [] : copies, clockUs);
   }
 
@@ -928,6 +967,9 @@ export class PartitionState {
     if (beforeOffset > nextOffset) {
       return refuse("OFFSET_OUT_OF_RANGE", { offset: beforeOffset, firstOffset, nextOffset });
     }
+    // The foreign jobs would count as lost.
+    if (data.lineage?.isPruned === false && !(data.groups.isEmpty && data.delays.isUnused))
+      return NOT_PRUNED;
     this.trimTo(beforeOffset);
     // Not in `trimTo`: entries between a capture and its trim are applied again, and must find the groups as they were.
     const delayedCount = this.#trimGroups(beforeOffset, losses, keptFrom);
@@ -944,10 +986,12 @@ export class PartitionState {
     const { delays, groups, transactions } = this.#data;
     const totals = new Map(losses.map(({ group, total }) => [group, total]));
     for (const { name, state } of groups.all()) {
-      // The group's own count is exact then, whereas a seek may have outdated the leader's. Only that one omits tombstones.
-      const mayLoseTombstones =
-        state.settings.skipsTombstones === 1 && state.position < beforeOffset;
-      if (!state.lanes.hasPassed && !mayLoseTombstones) totals.delete(name);
+      // The group's own count is exact then, whereas a seek may have outdated the leader's. Only that one omits tombstones
+      // and foreign records.
+      const mayHaveOthers =
+        state.settings.skipsTombstones === 1 || state.position < splitOffsetOf(this.#data.lineage);
+      if (!state.lanes.hasPassed && !(mayHaveOthers && state.position < beforeOffset))
+        totals.delete(name);
       if (totals.has(name)) continue;
       state.discountHidden(this.#countUndeliverable(state.position, beforeOffset));
       state.discountHidden(transactions.aborted.countBetween(state.position, beforeOffset));

@@ -26,6 +26,7 @@ export function split(
   const splits = [...(data.lineage?.splits ?? []), { offset: data.nextOffset, countBefore, count }];
   data.lineage = { partition, splits, raftIndex, isPruned: false };
   data.splitTransactions.split(data.transactions.open(), countBefore, clockUs);
+  data.groups.split();
   data.settings = {
     ...data.settings,
     ...(countBefore === 1 && { grownFromOne: "" }),
@@ -40,6 +41,8 @@ export function childOf(parent: PartitionData, partition: number): PartitionData
   const { lineage } = parent;
   assert(lineage !== undefined, "A child would begin with a state from before its split");
   const unused = newPartitionData(parent);
+  parent.groups.becomeChild();
+  parent.delays.removedCount = 0;
   return {
     ...parent,
     lineage: { ...lineage, partition },

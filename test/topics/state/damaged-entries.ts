@@ -78,6 +78,14 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
   "remove-tombstones": { kind: "remove-tombstones", mark: 2 },
   "walked-deadlines": { kind: "walked-deadlines", beforeUs: 3_000_000, endOffset: 2 },
   split: { kind: "split", partition: 0, count: 2 },
+  prune: {
+    kind: "prune",
+    offsets: [1, 2],
+    running: [{ offset: 2, originalOffset: 0, appendTimeUs: undefined }],
+    group: "g",
+    lanes: [7],
+    isLast: true,
+  },
   "reset-id-times": { kind: "reset-id-times" },
   group: {
     kind: "group",

@@ -4,6 +4,7 @@ import type { Lane } from "../lane.ts";
 import {
   DEAD_LETTER,
   type LaneState,
+  NO_DELIVERY,
   newRecord,
   type OpenRecord,
   WAITING,
@@ -11,9 +12,6 @@ import {
 import { type BlockedLane, BlockedLanes } from "./blocked-lanes.ts";
 import { type LetterRow, NO_FAILURE } from "./chunk.ts";
 import { LetterList } from "./letter-list.ts";
-
-/** The delivery of a packed letter is not stored, so no settlement matches it. */
-const NO_DELIVERY = -1;
 
 /** Amounts of memory. The reasons, members and times of failures are counted apart, because they can be dropped. */
 export interface PackedBytes {
@@ -71,7 +69,7 @@ export class PackedLetters {
   }
 
   get isUnused(): boolean {
-    return this.bytes.rowBytes === 0 && this.#discardedCount === 0;
+    return this.bytes.rowBytes === 0 && this.#discardedCount === 0 && this.#discardedEnd === 0;
   }
 
   /** Returns the lane that the letter blocks, if there is one. */
@@ -80,7 +78,7 @@ export class PackedLetters {
     return blocked?.offset === offset ? blocked : undefined;
   }
 
-  /** Returns a temporary copy of a letter. */
+  /** Returns a temporary copy of a letter. Its delivery is not stored. */
   recordAt(offset: number): OpenRecord | undefined {
     const letter = this.letters.find(offset);
     if (letter === undefined) return undefined;
@@ -146,6 +144,20 @@ export class PackedLetters {
       return undefined;
     });
     return countBefore - this.deadCount;
+  }
+
+  /** Removes these letters, whether or not they were retried, and frees their lanes. */
+  drop(offsets: readonly number[]): void {
+    if (this.deadCount + this.retriedCount === 0) return;
+    this.letters.update(offsets, (letter) => {
+      const blocked = letter && this.blockedBy(letter);
+      if (blocked !== undefined) this.lanes.set({ ...blocked, offset: -1 });
+      return undefined;
+    });
+  }
+
+  resetDiscardedCount(): void {
+    this.#discardedCount = 0;
   }
 
   /** Removes up to `count` freed lanes and retried letters. A letter that blocks no lane is returned with lane 0. */

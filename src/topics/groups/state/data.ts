@@ -4,6 +4,7 @@ import { CancelRequests } from "../cancel-requests.ts";
 import { firstFrom, type SinglePicks } from "../commands.ts";
 import type { PackedLetters } from "../dead-letters/packed-letters.ts";
 import { type FailureContext, Reasons } from "../failures.ts";
+import type { Handover } from "../handover.ts";
 import { JobLedger } from "../jobs/ledger.ts";
 import type { Lane } from "../lane.ts";
 import { Lanes, ownLane } from "../lanes.ts";
@@ -101,6 +102,7 @@ export class GroupData {
   /** Converts the groups' clock to milliseconds since 1970. It is defined if that seek keeps the times of jobs. */
   clockStartMs: number | undefined;
   lastRunUs: number | undefined;
+  handover: Handover | undefined;
   /** The waiting records and the dead letters, by offset. Records in flight are in their deliveries. */
   readonly kept = new Map<number, OpenRecord>();
   /** A cached list of ones for `Delivered.attempts`. Most deliveries have the same size, and only first attempts. */
@@ -241,8 +243,16 @@ export class GroupData {
     this.index(record);
   }
 
+  /** As {@link finish}, and drops the changes that were requested for the record. */
+  forget(record: OpenRecord): void {
+    this.cancelRequests.take(record);
+    this.jobs.defer(record.offset, undefined);
+    this.finish(record);
+  }
+
   setStatus(record: OpenRecord, status: OpenRecord["status"], isPostponed = false): void {
-    if (status !== IN_FLIGHT && record.offset < this.firstKept) {
+    const isRemoved = status !== IN_FLIGHT && record.offset < this.firstKept;
+    if (isRemoved && this.handover?.running.get(record.offset)?.foreign === undefined) {
       // Retention removed the record while it was in flight, so it cannot be delivered again.
       this.overtaken += 1;
       this.finish(record);

@@ -41,6 +41,7 @@ export function requestCancel(
 ): void {
   const record = changeable(data, offset, deliveryId);
   if (record !== undefined) data.cancelRequests.add(record, forgetsIdAt);
+  data.handover?.update(offset, { forgetsIdAt });
 }
 
 export function postpone(

@@ -4,8 +4,11 @@ import { DUE_MS_MAX } from "../../records/append-times.ts";
 import { DEFERRED_MAX } from "../jobs/ledger.ts";
 import { IN_FLIGHT, WAITING } from "../open-record.ts";
 import type { GroupData } from "./data.ts";
+import { noteOutcomes } from "./handing-over.ts";
 
 export function moveIfIdle(data: GroupData): void {
+  // This seek is not that of the children, so it must not change the outcomes that they get.
+  noteOutcomes(data);
   if (data.moveTo < 0 || data.inFlight > 0) return;
   const target = data.isRewind ? Math.min(data.moveTo, data.position) : data.moveTo;
   const to = Math.max(target, data.firstKept);

@@ -25,6 +25,7 @@ export function endLeases(data: GroupData): void {
     for (const offset of singles.offsets) data.openSingle(data.singleAt(offset, id));
     // The lease continues for the lanes that a transaction holds. It ends with the last record that is taken back.
     data.leases.renew(id, nowMs + data.settings.leaseMs);
+    if (data.handover?.freezes(id)) return;
     const records = data
       .inFlightOf(id)
       .filter((record) => !data.isInTransaction(record.within?.open[0] ?? record));
@@ -81,7 +82,7 @@ export function cancelIfRequested(data: GroupData, record: OpenRecord): boolean 
   return true;
 }
 
-function returnCanceled(data: GroupData, record: OpenRecord): void {
+export function returnCanceled(data: GroupData, record: OpenRecord): void {
   data.counters.ids?.forgetAt(data.cancelRequests.take(record) ?? record.offset);
   data.suspects.clear(record);
   record.readyMs = 0;

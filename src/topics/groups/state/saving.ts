@@ -2,6 +2,7 @@
 
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { EffectiveGroupSettings } from "../../definitions/settings.ts";
+import { Handover } from "../handover.ts";
 import { readCounted } from "../leases.ts";
 import { Members } from "../members.ts";
 import { IN_FLIGHT, type OpenRecord, WAITING } from "../open-record.ts";
@@ -36,6 +37,7 @@ export function save(data: GroupData): SavedState {
       deadLetters: data.packed.isUnused ? undefined : data.packed.encode(),
       rewind: data.isMoving && data.isRewind ? EMPTY_BYTES : undefined,
       clockStart: saveNumber(data.isMoving ? data.clockStartMs : undefined),
+      handover: data.handover?.save(),
     },
   };
 }
@@ -60,7 +62,7 @@ export function restore(
   data.moveTo = saved.moveTo;
   data.isRewind = saved.sections?.rewind !== undefined;
   const { suspects, countedLeases, deadLetters, jobs, cancelRequests } = saved.sections ?? {};
-  const { lastRun, clockStart } = saved.sections ?? {};
+  const { lastRun, clockStart, handover } = saved.sections ?? {};
   data.clockStartMs = clockStart && new ByteReader(bytesOf(clockStart)).varint();
   data.lastRunUs = lastRun && new ByteReader(bytesOf(lastRun)).varint();
   data.jobs.load(jobs && bytesOf(jobs));
@@ -83,6 +85,9 @@ export function restore(
   for (const { lane, next } of saved.behind) data.lanes.setNext(data.laneFor(lane), next);
   for (const lane of [...data.lanes.all()]) data.lanes.update(lane);
   if (deadLetters !== undefined) data.packed.read(new ByteReader(bytesOf(deadLetters)));
+  data.handover =
+    handover &&
+    Handover.load(bytesOf(handover), (job) => !!data.leases.recordAt(job.offset, job.deliveryId));
   data.passed.reset();
   return data;
 }

@@ -50,6 +50,10 @@ function settleAll(
     cancelRequests.size > 0 ? new Set(cancelRequests.offsetsIn(settlements)) : undefined;
   for (const settlement of settlements) {
     const { deliveryId, outcome } = settlement;
+    if (data.handover?.freezes(deliveryId)) {
+      for (const offset of settlement.offsets) lost.push(offset);
+      continue;
+    }
     if (outcome === OUTCOME_RENEWED && data.isRenewable(deliveryId))
       data.leases.renew(deliveryId, data.counters.nowMs + data.settings.leaseMs);
     if (outcome === OUTCOME_DONE) finishAll(data, settlement, lost);

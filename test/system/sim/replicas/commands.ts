@@ -63,6 +63,7 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
   clock: [1, ({ leader }) => leader.handle.resetTime()],
   "reset-id-times": [1, ({ leader }) => leader.handle.resetIdTimes()],
   split: [0, () => false],
+  prune: [0, () => false],
   "walked-deadlines": [
     1,
     ({ draw, isCurrent, leader }) =>
