@@ -10,6 +10,7 @@ import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { erasureWaitUsOf } from "./erasure-wait.ts";
 import type { OverdueMaintenance } from "./overdue.ts";
+import { relativesEndOf } from "./relatives.ts";
 import type { RemovalFailures } from "./removal-failures.ts";
 
 /** What the cleaners of all topics together read and write. */
@@ -133,7 +134,8 @@ export class CleanerWorkers {
 
   #isResting(replica: LocalReplica): boolean {
     const { clock, purge } = this.#node;
-    if (replica.machine.isCompacting || purge.isAwaited(replica) || replica.raft.isDiskFull)
+    const { divider, isCompacting } = replica.machine;
+    if (isCompacting || divider.isDue || purge.isAwaited(replica) || replica.raft.isDiskFull)
       return false;
     return clock.monotonicMs() < (this.#restUntilMs.get(replica) ?? 0);
   }
@@ -275,6 +277,7 @@ export class CleanerWorkers {
           }
         }),
       requireRoom: (bytes) => this.#requireRoom(bytes, MARGIN_FACTOR),
+      relativesEnd: () => relativesEndOf(this.#node, replica),
       cancelDelayed: async (offsets) => {
         const { entry, handle, raft } = replica;
         if (raft.isLeaderReady)

@@ -13,6 +13,7 @@ import {
   sizesWithin,
   totalBytesOf,
 } from "../../topics/state/record-sizes.ts";
+import { splitOffsetOf } from "../../topics/state/splits.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
@@ -124,11 +125,15 @@ export class Trimmer {
 
   /** @returns the offset below which records exceed the limit */
   async #trimBySize(replica: LocalReplica, reports: ReplicaReports): Promise<number> {
-    const { compactor, sizes: meter, state } = replica.machine;
+    const { compactor, divider, sizes: meter, state } = replica.machine;
     if (this.#limitOf(replica, "retentionBytes") === 0) return 0;
     await meter.initialize();
     // Another replica may already have carried out a compaction, so the size of its range is unknown until this one has.
-    const countedFrom = compactor.isDue ? state.compaction.endOffset : 0;
+    // The same holds for the segments that still have foreign records.
+    const countedFrom = Math.max(
+      compactor.isDue ? state.compaction.endOffset : 0,
+      divider.isPending ? splitOffsetOf(state.lineage) : 0,
+    );
     const recorded = state.sizes;
     const sizes = await meter.measure();
     const retentionBytes = this.#limitOf(replica, "retentionBytes");

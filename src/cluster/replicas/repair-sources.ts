@@ -6,7 +6,9 @@ import { hasRecord } from "../../storage/frame.ts";
 import type { StoredFrames } from "../../storage/frame-run.ts";
 import type { LogQuarantine } from "../../storage/log-quarantine.ts";
 import { endOfFrames, expandBatches, expandRuns, hasRuns } from "../../storage/peer-frames.ts";
+import { decodeProgress } from "../../topics/erasure/sent-progress.ts";
 import type { PartitionState } from "../../topics/state/partition-state.ts";
+import { prunedCountOf } from "../../topics/state/splits.ts";
 import type { NodeContext } from "../context.ts";
 import { callReplicas } from "../peers/replica-calls.ts";
 
@@ -174,6 +176,7 @@ export class RepairSources {
     const options = { timeoutMs: PEER_SILENCE_MS, signal: this.#signal };
     try {
       for await (const piece of this.#context.peers.copyRange(source.nodeId, request, options)) {
+        await this.#catchUpWithSplit(piece);
         onPiece?.(piece);
         yield* expandBatches([piece]);
       }
@@ -192,6 +195,15 @@ export class RepairSources {
     const deadline = { timeoutMs: PEER_SILENCE_MS, late: () => notAvailable(offset) };
     const { raft } = this.#partitionOf();
     return withDeadline(this.#context.clock, deadline, (caller) => raft.readIndex(caller));
+  }
+
+  /** A peer may have removed the foreign records of a split that is not applied here. This replica's children would inherit the gaps. */
+  async #catchUpWithSplit({ firstOffset, progress }: StoredFrames): Promise<void> {
+    const { state } = this.#partitionOf().machine;
+    const sentCount = decodeProgress(progress)?.prunedCount ?? 0;
+    const isBehind = () => prunedCountOf(state.lineage) < sentCount;
+    if (isBehind()) await this.#catchUp(firstOffset);
+    if (isBehind()) throw notAvailable(firstOffset);
   }
 
   /** Deleted keys are erased within the conflict window too. A gap there may be due to an entry that is not applied here. */

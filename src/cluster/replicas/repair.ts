@@ -6,11 +6,13 @@ import { type StoredFrames, soundUpTo } from "../../storage/frame-run.ts";
 import { gapsIn } from "../../storage/gaps.ts";
 import type { Log } from "../../storage/log.ts";
 import { expandRuns } from "../../storage/peer-frames.ts";
+import { foreignTestOf } from "../../topics/cleanup/divider.ts";
+import { offsetsIn } from "../../topics/cleanup/pass.ts";
 import { keysErasedIn } from "../../topics/erasure/sent-progress.ts";
 import { tombstonesIn } from "../../topics/erasure/tombstone-rule.ts";
 import type { RecordRepair } from "../../topics/reading/reader.ts";
 import { repeatedFrom } from "../../topics/state/erasure-point.ts";
-import { splitOffsetOf } from "../../topics/state/splits.ts";
+import { prunedCountOf, splitOffsetOf } from "../../topics/state/splits.ts";
 import type { NodeContext } from "../context.ts";
 import {
   notAvailable,
@@ -219,25 +221,31 @@ export class ReplicaRepair implements RecordRepair {
     const onPiece = ({ progress }: StoredFrames) => {
       peersErasedOffset = Math.min(peersErasedOffset, keysErasedIn(progress, point));
     };
-    // The peer may still have tombstones that have left here. The cleaner would not look for them again.
-    const tombstones = new Set<number>();
+    // The peer may still have tombstones or foreign records that have left here. The cleaner would not look for them again.
+    const omitted = new Set<number>();
+    const { lineage } = state;
     const sources = this.#sources;
     await log.repairSegment(toOffset(offset), {
       // A snapshot that is being sent may begin before a later trim.
       neededFrom: raft.sentSnapshots.isIdle ? machine.state.startOffset : 0,
-      isRemoved: (at) => state.transactions.isErased(at) || tombstones.has(at),
+      isRemoved: (at) => state.transactions.isErased(at) || omitted.has(at),
       get hasErasedKeys() {
         const sentOffset = Math.min(peersErasedOffset, repeatedFrom(point, state.keyErasure));
         const ownOffset = Math.max(1, log.compacted?.keysErasedOffset ?? 0);
         return state.keyErasure.endOffset > 0 && sentOffset < ownOffset;
       },
-      mayReplace: () => machine.mayReplaceFiles && isSameErasure(),
+      mayReplace: () =>
+        machine.mayReplaceFiles &&
+        isSameErasure() &&
+        prunedCountOf(state.lineage) === prunedCountOf(lineage),
       async *copy(firstOffset, endOffset) {
         for await (const piece of sources.copy({ firstOffset, endOffset }, onPiece)) {
           const { removed } = state.tombstoneRemoval;
           const ownOffset = log.compacted?.keysErasedOffset ?? 0;
           const before = Math.min(removed.before, ownOffset, peersErasedOffset);
-          for (const at of tombstonesIn(piece, { ...removed, from: 0, before })) tombstones.add(at);
+          for (const at of tombstonesIn(piece, { ...removed, from: 0, before })) omitted.add(at);
+          if (lineage?.isPruned)
+            for (const at of offsetsIn(piece, foreignTestOf(lineage))) omitted.add(at);
           yield piece;
         }
       },

@@ -14,7 +14,7 @@ const USES = {
     state.transactions.openCount > 0 ||
     state.splitTransactions.unfinishedCount > 0 ||
     !state.decisions.isUnused,
-  /** Compaction also erases deleted keys, aborted records and the copies of delayed ones. */
+  /** Compaction also erases deleted keys, aborted and foreign records, and the copies of delayed ones. */
   compaction: ({ state, effectiveSettings }) =>
     effectiveSettings.compaction !== 0 ||
     state.compaction.endOffset > 0 ||
@@ -23,6 +23,7 @@ const USES = {
     state.leftovers.notedUs !== undefined ||
     state.transactions.abortedErasedEnd > 0 ||
     !state.transactions.isUnused ||
+    state.lineage !== undefined ||
     state.orphanErasure.id > 0,
   keyIndex: ({ keys, idIndex }) => keys.isWanted || idIndex?.index.isWanted === true,
   deadlines: ({ state }) => mayHaveDeadlines(state),

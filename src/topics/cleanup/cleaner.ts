@@ -9,7 +9,7 @@ import { hasReason } from "../../base/errors.ts";
 import { MIB, toOffset } from "../../base/units.ts";
 import { NOT_COMPACTED, type SegmentInfo } from "../../storage/log-types.ts";
 import type { EffectiveSettings } from "../definitions/settings.ts";
-import { ForeignFilter } from "../reading/foreign-filter.ts";
+import type { ForeignFilter } from "../reading/foreign-filter.ts";
 import type { StoredPartition } from "../reading/reader.ts";
 import { ExactRanges, unionOf } from "../transactions/ranges.ts";
 import { type CleanerHost, isTrimmed, Pass, repairing } from "./pass.ts";
@@ -38,6 +38,8 @@ interface Owner {
   readonly mayReplace: () => boolean;
   /** Whether the feature level allows records to be overwritten in place. */
   mayOverwrite(): boolean;
+  /** Other partitions may share the files that still have foreign records. */
+  readonly foreign: ForeignFilter;
   settings(): EffectiveSettings;
   /** The files lack the records at these offsets now. */
   onRemoved(offsets: ExactRanges): void;
@@ -49,7 +51,7 @@ export class Cleaner {
   readonly #topic: StoredPartition;
   readonly #rules: readonly Rule[];
   readonly #owner: Owner;
-  /** The disk space that compaction has last asked for in vain. */
+  /** The disk space that compaction or a split has last asked for in vain. */
   #lackedBytes: number | undefined;
 
   /** @param rules each sees what the earlier ones remove */
@@ -109,8 +111,9 @@ export class Cleaner {
       const sweep = shortage && rule.canWait ? undefined : await rule.begin(pass);
       if (sweep !== undefined) sweeps.push(sweep);
     }
-    if (shortage && sweeps.length === 0 && !pass.isQuick) throw shortage;
-    return sweeps;
+    if (sweeps.some(({ isIncidental }) => !isIncidental)) return sweeps;
+    if (shortage && !pass.isQuick) throw shortage;
+    return [];
   }
 
   async #visit(empty: Visit, sweeps: readonly Sweep[], pass: Pass): Promise<void> {
@@ -121,7 +124,8 @@ export class Cleaner {
       found.set(sweep, offsets);
       visit = { ...visit, removed: unionOf(visit.removed, offsets) };
     }
-    if (visit.compacts || visit.removed.rangeCount > 0) await this.#change(visit, pass);
+    if (visit.compacts || visit.isShared || visit.removed.rangeCount > 0)
+      await this.#change(visit, pass);
     this.#owner.onRemoved(visit.removed);
     for (const [sweep, offsets] of found) await sweep.removed?.(offsets);
   }
@@ -136,8 +140,8 @@ export class Cleaner {
     const deadPartMax = isNearLimit ? DISPLACING_PART_MAX : DEAD_PART_MAX;
     return log
       .segments()
-      .find(({ batches, deadBytes = 0, isOpen, nextOffset, storeBytes }, at, all) => {
-        if (isOpen || nextOffset <= from) return false;
+      .find(({ base, batches, deadBytes = 0, isOpen, nextOffset, storeBytes }, at, all) => {
+        if (isOpen || nextOffset <= from || this.#owner.foreign.covers(base)) return false;
         if (deadBytes > deadPartMax * storeBytes || this.#remainsFrom(all, at)) return true;
         const uncompressedBytes = batches?.uncompressedBytes ?? storeBytes;
         return (
@@ -192,9 +196,7 @@ export class Cleaner {
       repairing(topic, () => topic.log.planRemoval(base, nextOffset, removal));
     const [only] = segments.length === 1 ? segments : [];
     let roomBytes = segments.reduce((sum, one) => sum + one.storeBytes + one.indexBytes, 0);
-    // Other partitions may share the files that still have foreign records.
-    const mayOverwrite = () =>
-      this.#owner.mayOverwrite() && !new ForeignFilter(topic.log, topic.state).covers(first);
+    const mayOverwrite = () => this.#owner.mayOverwrite() && !this.#owner.foreign.covers(first);
     if (only !== undefined && !compacts && removed.rangeCount > 0 && mayOverwrite()) {
       const plan = await planOf(only);
       roomBytes = plan.rewriteRoomBytes;
@@ -236,7 +238,8 @@ export class Cleaner {
       await host.save();
     };
     await host.withRoom(roomBytes, write).catch((error) => {
-      if (hasReason(error, "DISK_FULL") && visit.compacts) this.#lackedBytes = roomBytes;
+      if (hasReason(error, "DISK_FULL") && (visit.compacts || visit.isShared))
+        this.#lackedBytes = roomBytes;
       throw error;
     });
   }

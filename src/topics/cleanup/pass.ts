@@ -3,7 +3,8 @@
 import { hasReason } from "../../base/errors.ts";
 import { KIB, toOffset } from "../../base/units.ts";
 import { storeCorrupt } from "../../storage/errors.ts";
-import { decodeFrames, type FrameRun } from "../../storage/frame-run.ts";
+import { newEnvelope, readHead } from "../../storage/frame.ts";
+import { decodeFrames, type FrameRun, type StoredFrames } from "../../storage/frame-run.ts";
 import { type CompactedExtent, NOT_COMPACTED } from "../../storage/log-types.ts";
 import type { StoredPartition } from "../reading/reader.ts";
 import { ExactRanges } from "../transactions/ranges.ts";
@@ -32,6 +33,11 @@ export interface CleanerHost {
   requireRoom(bytes: number): Promise<void>;
   /** Resolves when a checkpoint has the applied state and the new files, so that the old ones are deleted. */
   save(): Promise<void>;
+  /**
+   * The lowest `Divider.endOffset` among the partitions on this server that share inherited files with this one. It is undefined
+   * while one of them may still need this replica's copy of its records.
+   */
+  relativesEnd?(): number | undefined;
   /** Gets the offsets of erased records that are delayed and not due yet. */
   cancelDelayed(offsets: readonly number[]): Promise<void>;
 }
@@ -106,6 +112,17 @@ export class Pass {
             found.push(offset, offset + 1);
         }
     return found;
+  }
+}
+
+/** The offsets of the records that `matches` selects in a peer's frames, among which is no batch frame. */
+export function* offsetsIn({ firstOffset, frames }: StoredFrames, matches: VisitRecord<boolean>) {
+  const envelope = newEnvelope();
+  let offset = firstOffset;
+  for (const data of frames) {
+    readHead(data, 0, data.length, envelope);
+    if (envelope.isRecord && matches(data, envelope.bodyAt, data.length, offset)) yield offset;
+    offset += envelope.count;
   }
 }
 

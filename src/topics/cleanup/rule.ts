@@ -18,6 +18,8 @@ export interface Rule {
 export interface Sweep {
   /** It removes no record from this offset on. */
   readonly end: number;
+  /** It is no reason for a pass, and only joins the rewrites of other rules. */
+  readonly isIncidental?: boolean;
   /** The offsets that must go. Each segment that begins below {@link end} is visited once, oldest first. */
   find(visit: Visit): Promise<ExactRanges>;
   /** The files of a visit lack the records that {@link find} has returned. */
@@ -37,4 +39,6 @@ export interface Visit {
   readonly removed: ExactRanges;
   /** A rule sets this to have the segments rewritten, so that their space is freed and counts as compacted. */
   compacts: boolean;
+  /** A rule sets this to have the segments rewritten, because other partitions may share their files. */
+  isShared?: boolean;
 }

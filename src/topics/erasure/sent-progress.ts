@@ -1,21 +1,38 @@
-/* A replica says with the frames that it sends how far it has erased keys, so that their receiver need not erase them again. */
+/* A replica says with the frames that it sends what it has removed from them, so that their receiver need not do that again. */
 
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
+import { type Decoded, INTEGER, struct } from "../../base/codec.ts";
 import { KEY_ERASURE, type KeyErasure, repeatedFrom } from "../state/erasure-point.ts";
 
-/** Bytes: `[keysErasedOffset varint][KEY_ERASURE]`. @param point the erasure to which that offset refers */
-export function encodeProgress(keysErasedOffset: number, point: KeyErasure): Uint8Array {
-  const writer = new ByteWriter().varint(keysErasedOffset);
-  KEY_ERASURE.write(writer, point);
+const PROGRESS = struct({
+  /** See `prunedCountOf`. */
+  prunedCount: INTEGER,
+  /** See `dividedCountOf`. */
+  dividedCount: INTEGER,
+  keysErasedOffset: INTEGER,
+  /** The erasure to which that offset refers. */
+  point: KEY_ERASURE,
+});
+
+type Progress = Decoded<typeof PROGRESS>;
+
+/** @returns undefined if there is nothing to say */
+export function encodeProgress(progress: Progress): Uint8Array | undefined {
+  const { prunedCount, dividedCount, keysErasedOffset } = progress;
+  if (prunedCount === 0 && dividedCount === 0 && keysErasedOffset === 0) return undefined;
+  const writer = new ByteWriter();
+  PROGRESS.write(writer, progress);
   return writer.finish();
 }
 
-/**
- * The frames lack what the tombstones below the result erase at the receiver's `point`, which may be earlier or later than the
- * sender's. It is 0 if the sender has said nothing, as version 0.22.0 does.
- */
+/** @param progress is absent if the sender has said nothing, as version 0.22.0 does */
+export function decodeProgress(progress: Uint8Array | undefined): Progress | undefined {
+  return progress && PROGRESS.read(new ByteReader(progress));
+}
+
+/** The frames lack what the tombstones below the result erase at the receiver's `point`, which may be earlier or later than the sender's. */
 export function keysErasedIn(progress: Uint8Array | undefined, point: KeyErasure): number {
-  if (progress === undefined) return 0;
-  const reader = new ByteReader(progress);
-  return Math.min(reader.varint(), repeatedFrom(KEY_ERASURE.read(reader), point), point.endOffset);
+  const sent = decodeProgress(progress);
+  if (sent === undefined) return 0;
+  return Math.min(sent.keysErasedOffset, repeatedFrom(sent.point, point), point.endOffset);
 }

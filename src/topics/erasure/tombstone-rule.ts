@@ -1,6 +1,5 @@
-import { newEnvelope, readHead } from "../../storage/frame.ts";
 import type { StoredFrames } from "../../storage/frame-run.ts";
-import type { Pass, VisitRecord } from "../cleanup/pass.ts";
+import { offsetsIn, type Pass, type VisitRecord } from "../cleanup/pass.ts";
 import { noteProgress } from "../cleanup/progress.ts";
 import type { Rule, Sweep } from "../cleanup/rule.ts";
 import type { KeyIndex } from "../keys/key-index.ts";
@@ -85,14 +84,8 @@ export class TombstoneRule implements Rule {
 }
 
 /** The offsets of the tombstones of `range` in a peer's frames, among which is no batch frame. */
-export function* tombstonesIn({ firstOffset, frames }: StoredFrames, range: TombstoneRange) {
-  const [envelope, isTombstone] = [newEnvelope(), tombstoneTestOf(range)];
-  let offset = firstOffset;
-  for (const data of frames) {
-    readHead(data, 0, data.length, envelope);
-    if (envelope.isRecord && isTombstone(data, envelope.bodyAt, data.length, offset)) yield offset;
-    offset += envelope.count;
-  }
+export function tombstonesIn(piece: StoredFrames, range: TombstoneRange): Iterable<number> {
+  return offsetsIn(piece, tombstoneTestOf(range));
 }
 
 function tombstoneTestOf(range: TombstoneRange): VisitRecord<boolean> {

@@ -19,6 +19,7 @@ import { findKey, hashOfKey, type KeyHash, type RecordKey } from "../records/key
 import { nameOfDeletionsKey } from "../records/stream-keys.ts";
 import type { PartitionCommand } from "../state/commands.ts";
 import type { LatestKeys, PartitionState } from "../state/partition-state.ts";
+import { splitCountOf } from "../state/splits.ts";
 import type { Evictable, KeyMemory } from "./memory.ts";
 import { RecentKeys } from "./recent-keys.ts";
 
@@ -98,7 +99,7 @@ export class ConflictWindow implements LatestKeys, Evictable {
 
   async #readFrom(first: number): Promise<void> {
     const state = this.#state;
-    const keys = new RecentKeys(first);
+    const [keys, splitCount] = [new RecentKeys(first), splitCountOf(state.lineage)];
     // Entries may be applied meanwhile. Between the last look at the end and the end of this there is no pause.
     while (keys.nextOffset < state.nextOffset) {
       const { nextOffset: endOffset } = state;
@@ -107,7 +108,9 @@ export class ConflictWindow implements LatestKeys, Evictable {
       if (run === undefined) return; // conditions that look back to there are refused
       keys.addRun(run);
     }
-    this.#begin(keys);
+    // Keys that have become foreign meanwhile are unknown to other replicas.
+    if (splitCount === splitCountOf(state.lineage)) this.#begin(keys);
+    else await this.#readFrom(first);
   }
 
   latest(hash: KeyHash, since: number, isTombstone = false): number | undefined {

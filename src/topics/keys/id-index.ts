@@ -63,6 +63,10 @@ class IdWindow implements IndexedState {
     return this.#state.gapEnd;
   }
 
+  get lineage(): PartitionState["lineage"] {
+    return this.#state.lineage;
+  }
+
   get transactions(): IndexedState["transactions"] {
     return this.#state.transactions;
   }

@@ -74,14 +74,20 @@ const LABEL = struct({
 /** These fields follow if the replica has removed tombstones. See `Basis`. */
 const RENEWAL = struct({ tombstonesMark: INTEGER, madeUs: INTEGER });
 
-export type KeyLabel = Decoded<typeof LABEL> & Partial<Decoded<typeof RENEWAL>>;
+/** See `Basis`. It follows {@link RENEWAL}, which may then be zeros. */
+const SPLIT = struct({ splitCount: INTEGER });
+
+export type KeyLabel = Decoded<typeof LABEL> &
+  Partial<Decoded<typeof RENEWAL> & Decoded<typeof SPLIT>>;
 
 /** @param walked undefined if the topic has no deadlines */
 export function writerOf(label: KeyLabel, walked?: WalkedDeadlines): RunWriter {
   const writer = new ByteWriter();
   LABEL.write(writer, label);
-  const { tombstonesMark = 0, madeUs } = label;
-  if (madeUs !== undefined) RENEWAL.write(writer, { tombstonesMark, madeUs });
+  const { tombstonesMark = 0, madeUs, splitCount } = label;
+  if (madeUs !== undefined || splitCount !== undefined)
+    RENEWAL.write(writer, { tombstonesMark, madeUs: madeUs ?? 0 });
+  if (splitCount !== undefined) SPLIT.write(writer, { splitCount });
   if (walked !== undefined) return new DeadlinePruner(label, writer.finish(), walked);
   return new RunWriter(label.first, writer.finish());
 }
@@ -92,10 +98,12 @@ export function writerOf(label: KeyLabel, walked?: WalkedDeadlines): RunWriter {
  */
 export function labelOf(run: SortedRun, topicId: number, inheritedEnd: number): KeyLabel {
   const reader = new ByteReader(run.label);
-  const label = { ...LABEL.read(reader), ...(reader.remaining > 0 && RENEWAL.read(reader)) };
+  const label = LABEL.read(reader);
   if (label.topicId !== topicId && label.end > inheritedEnd)
     throw new DamagedRunError("it belongs to another topic");
-  return label;
+  const renewal = reader.remaining > 0 ? RENEWAL.read(reader) : undefined;
+  const split = reader.remaining > 0 && SPLIT.read(reader);
+  return { ...label, ...(renewal?.madeUs !== 0 && renewal), ...split };
 }
 
 /** Shared by all calls, which are synchronous. */

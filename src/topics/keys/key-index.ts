@@ -18,6 +18,7 @@ import type { PartitionReader } from "../reading/reader.ts";
 import type { RecordRun } from "../records/reads.ts";
 import { emptyRun } from "../records/runs.ts";
 import { erasesKeys } from "../state/erasure-point.ts";
+import { splitOffsetOf } from "../state/splits.ts";
 import type { ExactRanges } from "../transactions/ranges.ts";
 import { DeadEntries, isOld } from "./dead-entries.ts";
 import { KeyBuffer } from "./key-buffer.ts";
@@ -270,13 +271,14 @@ export class KeyIndex implements Parts {
     const nowMs = this.#options.clock.monotonicMs();
     files.merge(removals);
     const hasDead = ({ facts }: KeyBuffer) =>
-      removals.listsDeleted(facts) && this.dead.countIn(facts) > 0;
+      removals.listsDivided(facts) ||
+      (removals.listsDeleted(facts) && this.dead.countIn(facts) > 0);
     if (this.#newest.buffers().some(hasDead)) this.#forget();
     for (const file of files.visible()) {
       const { facts } = file;
       if (facts === undefined) continue;
       file.seenMs ??= nowMs;
-      file.isOutdated ||= removals.listsForgotten(facts);
+      file.isOutdated ||= removals.listsForgotten(facts) || removals.listsDivided(facts);
       if (facts.listedCount > 0 && removals.listsDeleted(facts)) {
         const isCounted = file.countedMark === removals.tombstonesMark;
         file.countedMark = removals.tombstonesMark;
@@ -388,6 +390,13 @@ export class KeyIndex implements Parts {
   ): Promise<KeyRange[] | typeof UNKNOWN> {
     if (!this.#files.isLoaded) await this.#files.load();
     return await this.#search.keysAfter(range, after, max, offsets, wait);
+  }
+
+  /** Whether a search that has just returned this offset may have found a foreign record. */
+  mayListForeign(offset: number): boolean {
+    if (offset >= splitOffsetOf(this.#state.lineage)) return false;
+    const facts = (this.#newest.at(offset) ?? this.#files.at(offset))?.facts;
+    return facts === undefined || this.removals.listsForeign(facts);
   }
 
   /** See `StoredKeyFile.coverageOf`, of the file that covers `offset`. */

@@ -22,7 +22,7 @@ export type IndexedState = Pick<
   | "deletionsEnd"
   | "deadlines"
 > &
-  Partial<Pick<PartitionState, "tombstoneRemoval">>;
+  Partial<Pick<PartitionState, "tombstoneRemoval" | "lineage">>;
 
 export interface Source {
   readonly reader: PartitionReader;

@@ -1,5 +1,7 @@
 import type { Clock } from "../../base/environment.ts";
 import type { Log } from "../../storage/log.ts";
+import { dividedEndOf } from "../reading/foreign-filter.ts";
+import { splitCountOf, splitOffsetOf } from "../state/splits.ts";
 import { ExactRanges } from "../transactions/ranges.ts";
 import type { IndexedState } from "./last-record.ts";
 
@@ -12,6 +14,8 @@ export interface Basis {
   /** `CompactedExtent.tombstonesMark`, and when the part had that. Both are absent before the first removal of tombstones. */
   readonly tombstonesMark?: number;
   readonly madeUs?: number;
+  /** The part lists no record that the split with this `splitCountOf` has made foreign. It is absent before the first split. */
+  readonly splitCount?: number;
 }
 
 /** A key file, or the keys in memory that will be one. */
@@ -54,6 +58,7 @@ export class Removals {
       decidedEnd,
       compactionMark: cleanOffset + removedTombstonesEnd,
       ...this.#renewalOf([]),
+      ...this.#splitOf([]),
     };
   }
 
@@ -77,6 +82,24 @@ export class Removals {
       tombstonesMark: Math.min(this.tombstonesMark, ...marks),
       madeUs: Math.min(nowUs, ...stale.map((part) => madeUsOf(part) ?? nowUs)),
     };
+  }
+
+  /** Whether it may list records that a split has given to other partitions. */
+  listsForeign({ first, splitCount = 0 }: IndexedRange): boolean {
+    const { lineage } = this.#state;
+    return first < splitOffsetOf(lineage) && splitCount < splitCountOf(lineage);
+  }
+
+  /** As {@link listsForeign}, if the cleaner has removed those records. The part is then read from the log at less cost. */
+  listsDivided(part: IndexedRange): boolean {
+    if (!this.listsForeign(part)) return false;
+    const { lineage } = this.#state;
+    return dividedEndOf(this.#log, lineage) >= Math.min(part.end, splitOffsetOf(lineage));
+  }
+
+  #splitOf(parts: readonly IndexedRange[]): Pick<Basis, "splitCount"> {
+    const splitCount = splitCountOf(this.#state.lineage);
+    return splitCount === 0 || parts.some((part) => this.listsForeign(part)) ? {} : { splitCount };
   }
 
   /** Whether it may list aborted records of which the state no longer knows. They would pass for committed ones. */
@@ -109,7 +132,12 @@ export class Removals {
       offset >= startOffset && (aborted.rangeCount === 0 || !aborted.has(offset));
     return {
       keeps,
-      basis: { decidedEnd: stableOffset, compactionMark, ...this.#renewalOf(parts) },
+      basis: {
+        decidedEnd: stableOffset,
+        compactionMark,
+        ...this.#renewalOf(parts),
+        ...this.#splitOf(parts),
+      },
     };
   }
 }

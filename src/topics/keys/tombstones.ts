@@ -190,11 +190,23 @@ export class Tombstones {
       for (let at = Math.max(from, state.startOffset); at < before && found.length < max;) {
         const query = { from: at, before, newestFirst: false, max };
         const { offsets, resumeOffset, indexing } = await this.#index.find(listing.all, query);
-        found.push(...offsets.filter(counts));
+        found.push(...(await this.#withoutForeign(offsets.filter(counts))));
         if (indexing !== undefined && found.length < max && !(await wait(indexing))) return UNKNOWN;
         at = Math.max(resumeOffset, state.startOffset);
       }
     return found.slice(0, max);
+  }
+
+  /** Inherited key files also list the tombstones of other partitions, which the reader omits. @param offsets ascending */
+  async #withoutForeign(offsets: readonly number[]): Promise<readonly number[]> {
+    const foreign = new Set<number>();
+    for (let rest = offsets.filter((one) => this.#index.mayListForeign(one)); rest.length > 0;) {
+      // A corrupt record may be a tombstone of this partition.
+      const keys = (await ifSound(this.firstKeysAt(rest))) ?? [EMPTY_BYTES];
+      for (const [at, key] of keys.entries()) if (!key) foreign.add(elementAt(rest, at));
+      rest = rest.slice(keys.length);
+    }
+    return foreign.size === 0 ? offsets : offsets.filter((offset) => !foreign.has(offset));
   }
 
   /** As {@link list}, but without the requested tombstones below `requestedEnd`. */

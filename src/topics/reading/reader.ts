@@ -262,7 +262,7 @@ export class PartitionReader {
   #readStored(offset: number, limits: ReadLimits): Promise<RecordRun> {
     const foreign = this.#foreign;
     if (!foreign?.covers(offset)) return this.#readAny(offset, limits);
-    return this.#readAny(offset, limits).then((run) => foreign.apply(run));
+    return foreign.read(limits, (some) => this.#readAny(offset, some));
   }
 
   async #readAny(offset: number, limits: ReadLimits): Promise<RecordRun> {

@@ -33,6 +33,7 @@ import { framesOfBlock, type RecordBlock } from "../../storage/record-block.ts";
 import { Cleaner } from "../cleanup/cleaner.ts";
 import { newBytesOf } from "../cleanup/compaction-plan.ts";
 import { Compactor } from "../cleanup/compactor.ts";
+import { Divider } from "../cleanup/divider.ts";
 import type { CompactionProgress, TombstoneBounds } from "../cleanup/progress.ts";
 import { isSegmentOld, type RetainedSegment, segmentBytesOf } from "../cleanup/retention.ts";
 import { SizeMeter } from "../cleanup/size-meter.ts";
@@ -54,7 +55,7 @@ import type { KeyFiles } from "../keys/key-files.ts";
 import { addRecord } from "../keys/key-format.ts";
 import { KeyIndex } from "../keys/key-index.ts";
 import { Tombstones } from "../keys/tombstones.ts";
-import { ForeignFilter } from "../reading/foreign-filter.ts";
+import { dividedCountOf, ForeignFilter } from "../reading/foreign-filter.ts";
 import { JobReader } from "../reading/job-reader.ts";
 import { PartitionReader, type StoredPartition } from "../reading/reader.ts";
 import type { RecentRecords } from "../reading/recent-records.ts";
@@ -80,6 +81,7 @@ import { refusalOfCommand } from "../state/levels.ts";
 import { decodePartitionData } from "../state/partition-data.ts";
 import { type CommandOutcome, PartitionState } from "../state/partition-state.ts";
 import { restoredTombstonesEnd } from "../state/restore-point.ts";
+import { prunedCountOf, splitCountOf, splitOffsetOf } from "../state/splits.ts";
 import { type ErasedTombstones, erasedBelow } from "../state/tombstone-removal.ts";
 import { CutHooks } from "../transactions/cut-hooks.ts";
 import { AcceptedRecords, type NewRecords } from "./accepted-records.ts";
@@ -113,7 +115,7 @@ interface ReplicaOptions extends StoredPartition {
   readonly seedPause?: SeedPause;
   /** Called at the first search of the key index. */
   readonly onFirstKeyRead?: () => void;
-  /** Called while an entry is applied that begins an erasure of keys. */
+  /** Called while an entry is applied that begins an erasure of keys, or the removal of foreign records. */
   readonly onKeysErased?: () => void;
   /** Replaces {@link SPLIT_BYTES_MIN}. */
   readonly splitBytesMin?: number | undefined;
@@ -188,6 +190,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   readonly orphanEraser: OrphanEraser;
   readonly abortedEraser: AbortedEraser;
   readonly trimmedEraser: TrimmedEraser;
+  readonly divider: Divider;
   readonly cleaner: Cleaner;
   readonly copies: ServedCopies;
   readonly fingerprints: Fingerprints;
@@ -250,6 +253,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.orphanEraser = new OrphanEraser(options);
     this.abortedEraser = new AbortedEraser(state);
     this.trimmedEraser = new TrimmedEraser(options, this.copies);
+    this.divider = new Divider(options);
     this.cleaner = new Cleaner(
       options,
       [
@@ -259,10 +263,12 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
         this.abortedEraser,
         this.trimmedEraser,
         new TombstoneRule(options, this),
+        this.divider,
       ],
       {
         mayReplace: () => this.mayReplaceFiles,
         mayOverwrite: () => options.hasLevel(LEVELS.overwriting),
+        foreign,
         settings: () => this.effectiveSettings,
         onRemoved: (removed) => this.keys.noteErased(removed),
       },
@@ -418,6 +424,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     if (accepted.parts.length > 0) this.#append(accepted.parts, index, held);
     accepted.release();
     if (lineage?.raftIndex !== this.state.lineage?.raftIndex) this.#hideForeign(index);
+    if (lineage !== this.state.lineage && this.divider.isDue) this.#options.onKeysErased?.();
     this.#followIds();
     if (keyErasure !== this.state.keyErasure) {
       this.keyEraser.followErasure(keyErasure);
@@ -682,6 +689,11 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     return Math.min(...offsets.map((offset) => offset ?? 0));
   }
 
+  /** The `dividedCountOf` of the files, also after a power cut. */
+  get savedDividedCount(): number {
+    return dividedCountOf({ compacted: this.#savedCompacted }, this.state.lineage);
+  }
+
   /** The tombstones that have nothing left to erase in the files, also after a power cut. */
   get erasedTombstones(): ErasedTombstones {
     return erasedBelow(this.state.keyErasure, this.savedKeysErasedOffset);
@@ -698,8 +710,12 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       throw outOfRange(this.#options.name, endOffset, { firstOffset: startOffset, nextOffset });
     }
     const { keysErasedOffset = 0 } = this.compactor.done;
-    const progress =
-      keysErasedOffset > 0 && encodeProgress(keysErasedOffset, this.state.keyErasure);
+    const { keyErasure: point, lineage } = this.state;
+    const [prunedCount, dividedCount] = [
+      prunedCountOf(lineage),
+      dividedCountOf(this.#log, lineage),
+    ];
+    const progress = encodeProgress({ prunedCount, dividedCount, keysErasedOffset, point });
     let next = firstOffset;
     try {
       for await (const piece of this.#log.stored({ firstOffset, endOffset })) {
@@ -791,10 +807,20 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       Math.min(ownOffset, repeatedFrom(this.state.keyErasure, state.keyErasure)),
       this.#received.keysErasedOffset,
     );
+    const divided = {
+      partitionCount: splitCountOf(state.lineage),
+      endOffset: splitOffsetOf(state.lineage),
+    };
+    const isDivided =
+      divided.endOffset > 0 && this.#received.dividedCount === divided.partitionCount;
+    const progress = {
+      ...(keysErasedOffset !== ownOffset && { keysErasedOffset }),
+      ...(isDivided && { divided }),
+    };
     const extent =
-      keysErasedOffset === ownOffset
+      keysErasedOffset === ownOffset && !isDivided
         ? received
-        : { ...received, compacted: { ...compacted, keysErasedOffset } };
+        : { ...received, compacted: { ...compacted, ...progress } };
     const captured = { startOffset, nextOffset, extent, state: bytes, ...repeatedOf(state) };
     this.#prepared.set(captured, state);
     return captured;
@@ -806,7 +832,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     const { keyErasure } = this.state;
     this.state.become(this.#prepared.get(captured) ?? PartitionState.decode(captured.state));
     this.keyEraser.followErasure(keyErasure);
-    if (this.#received.keysErasedOffset > 0) {
+    if (this.#received.keysErasedOffset > 0 || this.#received.dividedCount > 0) {
       this.#log.compacted = captured.extent.compacted;
       this.#savedCompacted = captured.extent.compacted;
     }

@@ -11,8 +11,9 @@ import type { CopySource } from "../../raft/state-machine.ts";
 import type { StoredFrames } from "../../storage/frame-run.ts";
 import type { Log } from "../../storage/log.ts";
 import { extentEnd, extentFrom, type LogExtent } from "../../storage/log-types.ts";
-import { keysErasedIn } from "../erasure/sent-progress.ts";
+import { decodeProgress, keysErasedIn } from "../erasure/sent-progress.ts";
 import { type KeyErasure, repeatedFrom } from "../state/erasure-point.ts";
+import { type Lineage, splitCountOf } from "../state/splits.ts";
 
 /** A copy waits for the disk after this many bytes. The journal would otherwise wait behind the sync of all of them. */
 const UNSYNCED_BYTES_MAX = 2 * MIB;
@@ -30,6 +31,7 @@ interface SnapshotRange {
   readonly startOffset: number;
   readonly nextOffset: number;
   readonly keyErasure: KeyErasure;
+  readonly lineage: Lineage | undefined;
 }
 
 export class ReceivedCopy {
@@ -38,7 +40,7 @@ export class ReceivedCopy {
   #unfinished: UnfinishedCopy | undefined;
   #cutting: Promise<void> | undefined;
   /** The least progress of the senders, as of that erasure. It is unknown if the log has other records too. */
-  #erased: { offset: number; readonly point: KeyErasure } | undefined;
+  #erased: { offset: number; dividedCount: number; readonly point: KeyErasure } | undefined;
 
   /** @param onCutOff is called before copied records are cut off. Afterwards nothing on disk refers to them */
   constructor(log: Log, found: UnfinishedCopy | undefined, onCutOff: () => Promise<void>) {
@@ -60,6 +62,11 @@ export class ReceivedCopy {
   /** The files of the snapshot that was received lack what the tombstones below this offset erase; 0 if that is unknown. */
   get keysErasedOffset(): number {
     return this.#erased?.offset ?? 0;
+  }
+
+  /** The `dividedCountOf` of those files; 0 if that is unknown. */
+  get dividedCount(): number {
+    return this.#erased?.dividedCount ?? 0;
   }
 
   /** Segments that end above this offset must not be deleted, because {@link cutOff} returns to one of them. */
@@ -88,8 +95,9 @@ export class ReceivedCopy {
     const earlier = this.#unfinished && this.#erased;
     const erased =
       isBeyond || log.nextOffset === 0
-        ? { offset: point.endOffset, point }
+        ? { offset: point.endOffset, dividedCount: splitCountOf(range.lineage), point }
         : earlier && {
+            ...earlier,
             offset: Math.min(earlier.offset, repeatedFrom(earlier.point, point)),
             point,
           };
@@ -98,7 +106,10 @@ export class ReceivedCopy {
     try {
       if (isBeyond) log.beginAt(toOffset(startOffset));
       await copyRecords(log, range, source, ({ progress }) => {
-        if (erased) erased.offset = Math.min(erased.offset, keysErasedIn(progress, point));
+        if (!erased) return;
+        erased.offset = Math.min(erased.offset, keysErasedIn(progress, point));
+        const sentCount = decodeProgress(progress)?.dividedCount ?? 0;
+        erased.dividedCount = Math.min(erased.dividedCount, sentCount);
       });
       return extentFrom(log.extent(), toOffset(startOffset));
     } finally {

@@ -1,10 +1,13 @@
 /* The splits that a partition has come from, and which of its older records are still its own (ADR 109). */
 
+import { encodeText } from "../../base/bytes.ts";
 import { type Decoded, FLAG, INTEGER, listOf, struct } from "../../base/codec.ts";
 import { partitionOfId, partitionOfKey } from "../../base/partitions.ts";
 import { type FoundCopy, findAnyCopy } from "../delays/copies.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
+import { valueOfRecord } from "../records/record.ts";
 import { idHeaderOf } from "../records/server-headers.ts";
+import { streamOfEviction } from "../records/stream-keys.ts";
 
 export const SPLIT = struct({
   /** The parent's next offset at the split. The records below it were divided. */
@@ -34,6 +37,16 @@ export function splitOffsetOf(lineage: Lineage | undefined): number {
   return lineage?.splits.at(-1)?.offset ?? 0;
 }
 
+/** The number of partitions after the last split; 0 without one. It identifies that split. */
+export function splitCountOf(lineage: Lineage | undefined): number {
+  return lineage?.splits.at(-1)?.count ?? 0;
+}
+
+/** The {@link splitCountOf} of the last split whose foreign records a replica with this state may have removed. */
+export function prunedCountOf(lineage: Lineage | undefined): number {
+  return lineage?.splits.at(lineage.isPruned ? -1 : -2)?.count ?? 0;
+}
+
 /** The partition from which the last split has made this one. It is undefined if this one was the parent. */
 export function parentOf({ partition, splits }: Lineage): number | undefined {
   const countBefore = splits.at(-1)?.countBefore ?? 1;
@@ -54,7 +67,8 @@ const copy: FoundCopy = { originalOffset: 0, start: 0 };
 /**
  * Whether a split has given the stored record in [start, end) to another partition. A record goes where an append would now
  * send it, by its key or else by its ID. If that is no child of its partition, or it has neither, it stays in the parent. A copy
- * goes with its original, and one without a record, such as a cancellation, stays in all.
+ * goes with its original, and one without a record, such as a cancellation, stays in all. The evicted producer of an HTTP
+ * stream goes with that stream. The other bookkeeping records that name no stream in their keys stay in all, until their leaders delete them.
  */
 export function isForeign(
   { partition, splits }: Lineage,
@@ -69,9 +83,14 @@ export function isForeign(
   const id = hasKey ? undefined : idHeaderOf(bytes, from, end);
   for (const { offset: splitOffset, countBefore, count } of splits) {
     if (offset >= splitOffset) continue;
-    const hashed = hasKey
+    let hashed = hasKey
       ? partitionOfKey(bytes, count, key.start, key.end)
       : id && partitionOfId(decoder.decode(id), count);
+    if (hasKey && hashed === undefined) {
+      const stream = streamOfEviction(valueOfRecord(bytes, from, end));
+      if (stream === undefined) return false;
+      hashed = partitionOfKey(encodeText(stream), count);
+    }
     const parent = partition % countBefore;
     const heir = hashed !== undefined && hashed % countBefore === parent ? hashed : parent;
     if (heir !== partition % count) return true;
