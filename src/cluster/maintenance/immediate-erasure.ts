@@ -53,6 +53,7 @@ export class ImmediateErasure {
   readonly #caller: Abortable;
   readonly #endMs: number;
   readonly #term: number;
+  readonly #partitionCount: number;
   /** The replicas that have finished. */
   readonly #finishedIds = new Set<number>();
   readonly #selector: KeySelector;
@@ -74,6 +75,7 @@ export class ImmediateErasure {
     this.#caller = caller;
     this.#endMs = endMs;
     this.#term = this.#replica.raft.term;
+    this.#partitionCount = this.#replica.handle.splitGate.partitionCount;
   }
 
   /** See `ClusterView.eraseDeletedKeys`. */
@@ -108,6 +110,9 @@ export class ImmediateErasure {
     const wanted = { partitionId: entry.id, endOffset: point.endOffset, index: raft.appliedIndex };
     await this.#repeat(() => this.#askReplicas(wanted));
     planner.noteFinished(this.#replica, point, this.#finishedIds);
+    await this.#repeat(async () =>
+      (await planner.splits.ask(this.#replica, true, this.#parts.stopping)) ? undefined : "servers",
+    );
   }
 
   /** Logs an erasure for the present tombstones, and for the bookkeeping of the HTTP streams that they delete. */
@@ -212,8 +217,10 @@ export class ImmediateErasure {
   }
 
   #requireLeader(): void {
-    const { entry, checkpointer, raft } = this.#replica;
+    const { entry, checkpointer, handle, raft } = this.#replica;
     if (this.#caller.reason !== undefined) throw this.#caller.reason;
+    // The children have their own copies of the records, and may be the heirs of the caller's keys.
+    handle.splitGate.check(this.#partitionCount);
     const isStopped = checkpointer.isStopped || this.#parts.stopping.aborted;
     if (!isStopped && raft.isLeaderReady && raft.term === this.#term) return;
     const message = `Cannot finish the erasure in topic "${entry.name}": this server does not lead it any more`;
@@ -232,6 +239,8 @@ export class ImmediateErasure {
     const { id, name: topic } = this.#replica.entry;
     const unfinishedIds = waitingFor === "servers" ? this.#unfinishedIds() : [];
     const nodeIds = unfinishedIds.flatMap((one) => this.#parts.node.raft.nodeOf(id, one) ?? []);
+    if (waitingFor === "servers" && nodeIds.length === 0)
+      nodeIds.push(...this.#parts.planner.splits.unfinishedNodeIds(this.#replica));
     const servers = nodeIds.sort().join(",");
     const { group = "", jobId = "" } = (waitingFor === "job" && this.#job) || {};
     const details: Partial<Record<Cause, string>> = {

@@ -1,5 +1,5 @@
 /*
- * Removes erased records, and the records of removed replicas, from the journal (ADR 2). A *purge* begins with a checkpoint of
+ * Removes erased and foreign records, and the records of removed replicas, from the journal (ADR 2). A *purge* begins with a checkpoint of
  * each replica that has erased records, and ends in one of two ways. `purge-schedule.ts` says when the second is due.
  *
  * - *Overwriting* writes nothing. It waits until the journal has dropped the entries, and has reused or deleted every file that had them.
@@ -16,6 +16,7 @@ import {
   rewrittenCountOf,
 } from "../../topics/state/erasure-point.ts";
 import { hasRemovedRecords } from "../../topics/state/leftovers.ts";
+import { splitCountOf, splitOffsetOf } from "../../topics/state/splits.ts";
 import type { NodeContext } from "../context.ts";
 import type { LocalReplica, Reconciler } from "../replicas/reconciler.ts";
 import type { ReplicaIndex } from "../replicas/replica-index.ts";
@@ -34,6 +35,7 @@ interface Purged {
   readonly startOffset: number;
   /** See the members of `PartitionMachine`. */
   readonly savedKeysErasedOffset: number;
+  readonly savedDividedCount: number;
   readonly erasureCount: number;
   /** The `coveredCountOf` that the replica's own files had reached. */
   readonly coveredCount: number;
@@ -47,6 +49,7 @@ const NEVER: Purged = {
   appliedIndex: 0,
   startOffset: 0,
   savedKeysErasedOffset: 0,
+  savedDividedCount: 0,
   erasureCount: 0,
   coveredCount: 0,
   abortedEnd: 0,
@@ -146,13 +149,29 @@ export class JournalPurge {
     const isRewritten = replica.machine.savedKeysErasedOffset >= endOffset;
     const lacksTrimmed = replica.machine.trimmedEraser.request(index);
     if (isPurged && isRewritten && lacksTrimmed && !this.#hasRemoved(replica, index)) return true;
+    this.#hurry(replica, index);
+    return false;
+  }
+
+  /** Whether neither the replica's files nor the journal have records that the split into `count` partitions has made foreign. */
+  finishSplit(
+    replica: LocalReplica,
+    { count, isHurried }: { readonly count: number; readonly isHurried: boolean },
+  ): boolean {
+    const { machine } = replica;
+    if (splitCountOf(machine.state.lineage) !== count) return false;
+    if (machine.savedDividedCount === count && !this.#hasDivided(replica)) return true;
+    if (isHurried) this.#hurry(replica, 0);
+    return false;
+  }
+
+  #hurry(replica: LocalReplica, index: number): void {
     this.#hurried.set(replica, Math.max(index, this.#hurried.get(replica) ?? 0));
     // Many callers ask at once, and they all ask again.
     const nowMs = this.#context.clock.monotonicMs();
-    if (nowMs - this.#hurriedMs < this.#hurryPauseMs) return false;
+    if (nowMs - this.#hurriedMs < this.#hurryPauseMs) return;
     this.#hurriedMs = nowMs;
     this.#parts.hurry();
-    return false;
   }
 
   /** Begins or continues a purge if one is needed. @throws if files have to be replaced later */
@@ -235,7 +254,9 @@ export class JournalPurge {
   #isGathering(): boolean {
     const nowMs = this.#context.clock.monotonicMs();
     const sinceMs = this.#gatheringMs ?? nowMs;
-    const isRewriting = [...this.#hurried.keys()].some(({ machine }) => machine.keyEraser.isDue);
+    const isRewriting = [...this.#hurried.keys()].some(
+      ({ machine }) => machine.keyEraser.isDue || machine.divider.isDue,
+    );
     const isGathering = isRewriting && nowMs - sinceMs < GATHERING_MS_MAX;
     this.#gatheringMs = isGathering ? sinceMs : undefined;
     return isGathering;
@@ -262,6 +283,7 @@ export class JournalPurge {
           appliedIndex: raft.appliedIndex,
           startOffset: machine.state.startOffset,
           savedKeysErasedOffset: machine.savedKeysErasedOffset,
+          savedDividedCount: machine.savedDividedCount,
           erasureCount: machine.erasureCount,
           coveredCount: rewrittenCountOf(machine),
           abortedEnd: machine.abortedEraser.savedEnd,
@@ -323,6 +345,7 @@ export class JournalPurge {
   #isPending(replica: LocalReplica): boolean {
     const { checkpointer, machine } = replica;
     if (checkpointer.isStopped || machine.state.isRestoring) return false;
+    if (this.#hasDivided(replica)) return true;
     if (this.#hasErased(replica)) return !machine.keyEraser.isDue || this.#hasRewritten(replica);
     const index = this.#hurried.get(replica);
     if (index !== undefined && this.#hasRemoved(replica, index))
@@ -338,6 +361,12 @@ export class JournalPurge {
 
   #hasRewritten(replica: LocalReplica): boolean {
     return replica.machine.savedKeysErasedOffset > this.#lastOf(replica).savedKeysErasedOffset;
+  }
+
+  #hasDivided(replica: LocalReplica): boolean {
+    const { savedDividedCount, state } = replica.machine;
+    const isNew = savedDividedCount > this.#lastOf(replica).savedDividedCount;
+    return isNew && splitOffsetOf(state.lineage) > 0;
   }
 
   #hasErased(replica: LocalReplica): boolean {

@@ -31,6 +31,7 @@ import type { LocalReplica } from "../replicas/reconciler.ts";
 import { erasureWaitUsOf } from "./erasure-wait.ts";
 import { planLeftovers } from "./leftover-erasure.ts";
 import type { ReplicaReports } from "./replica-reports.ts";
+import { SplitErasure } from "./split-erasure.ts";
 import { StreamRemnants } from "./stream-remnants.ts";
 
 /** How long a search waits for the newest records to be indexed. The other topics of a round wait meanwhile. */
@@ -81,6 +82,7 @@ interface Known {
 
 /** The leader's part in the erasure of deleted keys: see `topics/state/erasure-point.ts`. */
 export class KeyErasurePlanner {
+  readonly splits: SplitErasure;
   readonly #node: LocalNode;
   readonly #archived: ArchivedOffsets;
   readonly #known = new WeakMap<LocalReplica, Known>();
@@ -88,6 +90,7 @@ export class KeyErasurePlanner {
   constructor(node: LocalNode, archived: ArchivedOffsets) {
     this.#node = node;
     this.#archived = archived;
+    this.splits = new SplitErasure(node);
   }
 
   /**
@@ -102,6 +105,7 @@ export class KeyErasurePlanner {
     await planLeftovers(replica, this.#node.clock.wallUs());
     await this.#reportLate(replica);
     const { point: latest, planning } = this.#knownOf(replica);
+    if (latest.endOffset > 0) await this.splits.ask(replica, false);
     const point = planning.canceling ?? latest;
     // The cancellations make the replicas purge their journals again.
     planning.canceling = (await this.cancelJobs(replica, point)) ? undefined : point;
@@ -382,9 +386,10 @@ export class KeyErasurePlanner {
     const { raft, server } = this.#node;
     const nodeOf = (id: number) =>
       id === replica.checkpointer.replicaId ? server.nodeId : raft.nodeOf(replica.entry.id, id);
-    return this.unfinishedIds(replica)
-      .map((id) => nodeOf(id) ?? "")
-      .sort();
+    const own = this.unfinishedIds(replica).map((id) => nodeOf(id) ?? "");
+    const hasErased = replica.machine.state.keyErasure.endOffset > 0;
+    const ofRelatives = hasErased ? this.splits.unfinishedNodeIds(replica) : [];
+    return [...own, ...ofRelatives.filter((id) => !own.includes(id))].sort();
   }
 
   #unfinishedOthers(replica: LocalReplica, wanted = wantedCountOf(replica)): number[] {

@@ -17,6 +17,7 @@ import { keyIndexHandlers } from "./key-indexer.ts";
 import { type LaggingReplica, missingBytesOf } from "./missing-bytes.ts";
 import type { OtherReplica } from "./open-cases.ts";
 import { OutcomeChecks } from "./outcome-checks.ts";
+import { finishSplit } from "./split-erasure.ts";
 import { Verdicts } from "./verdicts.ts";
 
 /** Topics that one look takes, in turn: each costs a system call. */
@@ -118,6 +119,7 @@ export class ReplicaHealth {
         return { erased, removedMark: state.tombstoneRemoval.removed.mark };
       },
       finishErasure: (wanted) => this.#node.purge.finish(wanted),
+      finishSplit: (request) => finishSplit(this.#node, request),
       ...keyIndexHandlers(this.#node),
       ...expiryHandlers(this.#node),
       ...splitGroupHandlers(this.#node),

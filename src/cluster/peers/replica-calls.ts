@@ -61,6 +61,17 @@ const REPLICA_CALLS = {
     request: struct({ ...REPLICA, endOffset: INTEGER, index: INTEGER }),
     response: FLAG,
   },
+  /** See `finishSplit`. It exists from feature level 26 on. */
+  finishSplit: {
+    tag: 73,
+    request: struct({
+      partitionId: INTEGER,
+      countBefore: INTEGER,
+      count: INTEGER,
+      isHurried: FLAG,
+    }),
+    response: FLAG,
+  },
   /** See `ExpiryHost.askLeader`. It exists from feature level 26 on. */
   expireKeys: {
     tag: 62,
