@@ -263,9 +263,9 @@ export class Service {
     target: Target,
   ): Promise<Result | Other> {
     const { context, operation, request, span } = call;
-    const isOfAncestor = hasAncestorId(operation, request, topic);
-    if (!isOfAncestor && (!operation.followsGrowth || !isIdOf(request as TopicRequest, topic)))
-      checkNotReplaced(request as TopicRequest, topic);
+    const isFollowed = operation.followsGrowth && isIdOf(request as TopicRequest, topic);
+    const isOfAncestor = !isFollowed && hasAncestorId(operation, request, topic);
+    if (!isFollowed && !isOfAncestor) checkNotReplaced(request as TopicRequest, topic);
     const addressOf = (partition: number) => ({
       ...target,
       topic: partitionName(topic.name, partition),

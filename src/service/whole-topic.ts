@@ -1,6 +1,7 @@
 import { earlierIdOf } from "../base/cursor.ts";
 import { hasReason, type ProglogError, withMetadata } from "../base/errors.ts";
 import { forEachOf } from "../base/for-each.ts";
+import { hasSplit } from "../base/generations.ts";
 import { partitionName } from "../base/partitions.ts";
 import { topicNotFound, topicReplaced } from "../topics/definitions/errors.ts";
 import type { PartitionedTopic } from "../topics/records/partitioning.ts";
@@ -81,6 +82,24 @@ export class WholeTopic {
       await view.confirmCatalogue({ caller: this.context });
       throw view.partitioned(name)?.id === id ? thrown : topicNotFound(name);
     }
+  }
+
+  /** The same request, for the partitions of another generation. */
+  inLayout(topic: PartitionedTopic): WholeTopic {
+    return new WholeTopic(topic, this.node, this.context, this.remote, this.#route);
+  }
+
+  /** The topic as it is now, if a part has failed without an effect because its partition was split. */
+  async afterSplit(thrown: unknown): Promise<PartitionedTopic | undefined> {
+    const { id, isByKey, name } = this.topic;
+    const isRefused =
+      hasReason(thrown, "PARTITION_REQUIRED") && thrown.metadata["outcome"] !== "unknown";
+    if (!isByKey || !isRefused) return undefined;
+    const { view } = this.node;
+    await view.confirmCatalogue({ caller: this.context });
+    const now = view.partitioned(name);
+    const isLater = now?.id !== id && now?.generations?.some((one) => one.id === id);
+    return isLater && hasSplit(now?.generations) ? now : undefined;
   }
 
   /**

@@ -1,6 +1,7 @@
 import type { RecordSpans } from "../../base/bytes.ts";
 import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
 import {
+  grownError,
   offsetNeedsPartition,
   type PartitionedTopic,
   partitionRequired,
@@ -11,22 +12,36 @@ import {
   type ChosenPartition,
   PartitionChoice,
 } from "../routing/partition-choice.ts";
+import { needsSeveral } from "../routing/partition-router.ts";
+import { earlierGenerationOf, followsSplits } from "./earlier-layouts.ts";
 import type { ExpectingBatch } from "./expected-append.ts";
 import { isDerivedId } from "./idempotency-key.ts";
 
 /** The parts of an `AppendRequest` that determine its partition. */
 interface RoutedBatch extends ExpectingBatch {
   readonly records: RecordSpans;
+  readonly topicId?: number;
   readonly invalid?: unknown;
   readonly oversize?: unknown;
   readonly sharedId?: string | undefined;
 }
 
 /**
- * The partition of a batch that names only its topic.
+ * The partition of a batch that names only its topic. One that can only be a retry goes where it would have gone before.
  * @throws PARTITION_REQUIRED, KEYS_SPAN_PARTITIONS
  */
 export function partitionOfBatch(batch: RoutedBatch, topic: PartitionedTopic): ChosenPartition {
+  const earlier = earlierGenerationOf(batch, topic);
+  if (earlier === undefined || followsSplits(batch, topic)) return partitionIn(topic, batch);
+  const { partitionCount } = earlier;
+  try {
+    return partitionCount === 1 ? 0 : partitionIn({ ...topic, partitionCount }, batch);
+  } catch (thrown) {
+    throw needsSeveral(thrown) ? grownError(topic, earlier) : thrown;
+  }
+}
+
+function partitionIn(topic: PartitionedTopic, batch: RoutedBatch): ChosenPartition {
   // Every partition reports the same error for such a batch.
   if (batch.invalid !== undefined || batch.oversize !== undefined) return ANY_PARTITION;
   if (batch.producer !== undefined) throw partitionRequired(topic, "a producer belongs to one");

@@ -1,9 +1,14 @@
 import { onAbort } from "../../base/abortable.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
+import type { Generation } from "../../base/generations.ts";
 import { KIB } from "../../base/units.ts";
 import { Wakeup } from "../../base/wakeup.ts";
-import { type PartitionedTopic, partitionRequired } from "../../topics/records/partitioning.ts";
-import type { Acknowledgement, Partition } from "../../topics/topics.ts";
+import {
+  checkRecordsBelong,
+  type PartitionedTopic,
+  partitionRequired,
+} from "../../topics/records/partitioning.ts";
+import type { Acknowledgement } from "../../topics/topics.ts";
 import { ANY_PART } from "../access/topic-use.ts";
 import { LARGE_MESSAGE_BYTES } from "../admission/intake.ts";
 import type { RequestContext } from "../context.ts";
@@ -15,6 +20,7 @@ import type { AppendRequest } from "./append.ts";
 import { checkOnce, deletedByBatch, itemBytesOf, meterAppend, useOfBatch } from "./append.ts";
 import { partitionOfBatch } from "./append-partition.ts";
 import { auditDeletions } from "./deleted-keys.ts";
+import { answerRetry, type BatchPlace, placeOfBatch } from "./earlier-layouts.ts";
 import { appendAtLeader, readsFirst } from "./leader-append.ts";
 
 /** What one stream may have in flight while another caller appends. It is about as much work as single requests may be. */
@@ -46,7 +52,7 @@ const TO_FIRST_BATCH: Rule<AppendStreamRequest> = {
 
 /** Appends a stream of batches to one partition, in order, with many of them in flight. */
 export const APPEND_STREAM = operation(
-  { ...TO_FIRST_BATCH, informsProducers: true },
+  { ...TO_FIRST_BATCH, followsGrowth: true, informsProducers: true },
   async (node, request: AppendStreamRequest, context) => new AppendPipeline(node, request, context),
 );
 
@@ -78,6 +84,10 @@ export class AppendPipeline {
   readonly #topicName: string;
   /** Set if the batches name a partitioned topic, of which {@link #topicName} is one partition. */
   readonly #routedIn: PartitionedTopic | undefined;
+  /** The topic's number of partitions when the stream was routed. After a split, no later batch is appended. */
+  #partitionCount: number | undefined;
+  /** Set from the first batch that was routed by this generation. No batch may be appended behind one that is refused. */
+  #earlier: Generation | undefined;
   /** Ends this stream's claim on fair turns. Invariant: it is set only while `#pendingCount` is above 0. */
   #release: (() => void) | undefined;
   /** The entries that wait for the topic. The others wait only for the client, which must not throttle other callers. */
@@ -109,6 +119,7 @@ export class AppendPipeline {
     this.#node = node;
     this.#topicName = topic;
     this.#routedIn = routedIn;
+    this.#partitionCount = routedIn?.partitionCount;
     this.#context = context;
     this.#unsubscribe = [
       onAbort(context.server.draining, () => this.#stop()),
@@ -257,15 +268,20 @@ export class AppendPipeline {
       const span = number < TRACED_BATCHES_MAX ? this.#context.span : undefined;
       const sender = this.#context;
       const owner = sender.access.producerOwner;
-      const topic = this.#topicOf(batch);
-      const options = { span, sender, owner };
-      const waits = readsFirst(topic, batch);
-      const answering =
-        waits && this.#last !== undefined
-          ? this.#last.then(() => appendAtLeader(this.#node, topic, batch, options, sender))
-          : appendAtLeader(this.#node, topic, batch, options, sender);
+      const { topic, earlier = this.#earlier } = this.#placeOf(batch);
+      this.#earlier = earlier;
+      this.#partitionCount ??= topic.splitGate?.partitionCount;
+      const options = { span, sender, owner, partitionCount: this.#partitionCount };
+      const waits = earlier === undefined && readsFirst(topic, batch);
+      let answering: Promise<Acknowledgement>;
+      if (earlier !== undefined) answering = answerRetry(topic, earlier, batch, options);
+      else if (waits && this.#last !== undefined)
+        answering = this.#last.then(() =>
+          appendAtLeader(this.#node, topic, batch, options, sender),
+        );
+      else answering = appendAtLeader(this.#node, topic, batch, options, sender);
       this.#last = answering;
-      auditDeletions(this.#topicName, batch, answering, sender);
+      if (earlier === undefined) auditDeletions(this.#topicName, batch, answering, sender);
       const holds = waits || (owner !== undefined && batch.unchanged !== undefined);
       this.#isHeld = holds;
       const { buffer } = batch;
@@ -282,7 +298,7 @@ export class AppendPipeline {
   }
 
   /** @throws FIELD_INVALID when the batch names another than the first one; as `NodeSource.topicOf` */
-  #topicOf(batch: AppendRequest): Partition {
+  #placeOf(batch: AppendRequest): BatchPlace {
     const { topic: named, topicId = 0 } = batch;
     const routedIn = this.#routedIn;
     const first = routedIn?.name ?? this.#topicName;
@@ -291,10 +307,16 @@ export class AppendPipeline {
         "batches.topic",
         `expected "${first}" as in the first batch, got "${named}"`,
       );
-    const topic = this.#node.topicOf({ topic: this.#topicName, topicId });
-    if (routedIn === undefined) return topic;
+    const address = { topic: this.#topicName, topicId, ...(routedIn && { routedIn }) };
+    const place = placeOfBatch(this.#node, address, batch);
+    const { topic } = place;
+    if (place.earlier !== undefined) return place;
+    // Without a producer, only a refusal at this point keeps the next batches from being appended.
+    if (batch.producer === undefined && topic.partition && topic.splitGate?.hasSplit && !routedIn)
+      checkRecordsBelong(topic.partition, batch.records);
+    if (routedIn === undefined) return place;
     const partition = partitionOfBatch(batch, routedIn);
-    if (typeof partition !== "number" || partition === topic.partition?.index) return topic;
+    if (typeof partition !== "number" || partition === topic.partition?.index) return place;
     throw partitionRequired(
       routedIn,
       `a stream appends to only one: its first batch selected partition ${topic.partition?.index}, and this batch belongs to partition ${partition}`,

@@ -21,6 +21,7 @@ import { type Operation, operation, TO_LEADER, type TopicRequest, withUse } from
 import { fieldError } from "../request-errors.ts";
 import { partitionOfBatch } from "./append-partition.ts";
 import { auditDeletions, keysToAuthorize } from "./deleted-keys.ts";
+import { answerRetry, placeOfBatch } from "./earlier-layouts.ts";
 import { appendAtLeader, type LeaderBatch } from "./leader-append.ts";
 import { useOfCheckedBatch } from "./narrow-append.ts";
 import { delayConflict } from "./stable-offset.ts";
@@ -72,6 +73,7 @@ export const APPEND: Operation<AppendRequest, Acknowledgement> = {
     deleted: deletedByBatch(request),
   }),
   partitionOf: partitionOfBatch,
+  followsGrowth: true,
   followsKey: true,
   informsProducers: true,
 
@@ -81,8 +83,10 @@ export const APPEND: Operation<AppendRequest, Acknowledgement> = {
     const caller = context.deadlineMs === undefined ? undefined : context;
     const { span } = context;
     const owner = context.access.producerOwner;
-    const topic = node.topicOf(request);
-    const options = { caller, span, sender: context, owner };
+    const { topic, earlier } = placeOfBatch(node, request, request);
+    const partitionCount = topic.splitGate?.partitionCount;
+    const options = { caller, span, sender: context, owner, partitionCount };
+    if (earlier !== undefined) return answerRetry(topic, earlier, request, options);
     const appending = appendAtLeader(node, topic, request, options, context);
     auditDeletions(request.topic, request, appending, context);
     if (request.unchanged === undefined) return appending;

@@ -5,7 +5,11 @@ import { forEachOf } from "../../base/for-each.ts";
 import { partitionName, partitionOfId, partitionOfKey } from "../../base/partitions.ts";
 import { KIB } from "../../base/units.ts";
 import { keyOf } from "../../cluster/transactions/parts.ts";
-import { type PartitionedTopic, partitionRequired } from "../../topics/records/partitioning.ts";
+import {
+  grownError,
+  type PartitionedTopic,
+  partitionRequired,
+} from "../../topics/records/partitioning.ts";
 import { isTombstone } from "../../topics/records/record.ts";
 import { findStreamRecords, refuseStreamRecords } from "../../topics/records/stream-records.ts";
 import type { Acknowledgement } from "../../topics/topics.ts";
@@ -13,6 +17,7 @@ import { asksForDelay } from "../access/topic-use.ts";
 import { OBJECT_BYTES } from "../limits.ts";
 import { APPEND, type AppendRequest, checkOnce } from "../log/append.ts";
 import { partitionOfBatch } from "../log/append-partition.ts";
+import { earlierGenerationOf, followsSplits } from "../log/earlier-layouts.ts";
 import { isDerivedId } from "../log/idempotency-key.ts";
 import { acknowledgementOf, type PlacedRecord, type Produced } from "../log/produced.ts";
 import { afterSomeParts, mayHaveWritten, renumbered, SubBatches } from "../log/sub-batch.ts";
@@ -44,6 +49,10 @@ export const PRODUCE: WholeOperation<AppendRequest, Produced> = {
       return partitionRequired(topic);
     };
     if ((producer ?? fencingToken ?? expectedNextOffset ?? unchanged) !== undefined) throw refuse();
+    const earlier = followsSplits(request, topic) ? undefined : earlierGenerationOf(request, topic);
+    // Only its record IDs can show that such a batch is a retry.
+    if (earlier && (expected || !request.options?.some(({ id }) => id)))
+      throw grownError(topic, earlier);
     const byteCount = checkOnce(request, context.server.limits);
     const { records } = request;
     const ofStreams = findStreamRecords(records);
@@ -59,57 +68,84 @@ export const PRODUCE: WholeOperation<AppendRequest, Produced> = {
         expectationBytes(whole.node.view, expectations),
     );
     await items.takeTurn();
-    return await (expected ? appendAtomically(whole, request) : appendParts(whole, request));
+    if (expected) return await appendAtomically(whole, request);
+    const { id, partitionCount } = earlier ?? topic;
+    const routed = earlier ? whole.inLayout({ ...topic, id, partitionCount }) : whole;
+    return await appendParts(routed, request);
   },
 };
+
+/** The records of a batch that belong to one partition. */
+type Part = readonly [partition: number, indexes: readonly number[]];
 
 /** Appends the records of each partition as a batch of their own. */
 async function appendParts(whole: WholeTopic, request: AppendRequest): Promise<Produced> {
   const batches = new SubBatches(request);
-  const partitions = placeRecords(request, batches, whole.topic);
-  const parts = [...Map.groupBy(partitions.keys(), (index) => elementAt(partitions, index))];
-  const append = (partition: number, indexes: readonly number[], expectedNextOffset?: number) => {
+  const placements = new Map<number, readonly number[]>();
+  const partitionsIn = (topic: PartitionedTopic) => {
+    const placement = placements.get(topic.id) ?? placeRecords(request, batches, topic);
+    placements.set(topic.id, placement);
+    return placement;
+  };
+  const partsOf = (indexes: Iterable<number>, { topic }: WholeTopic): Part[] => [
+    ...Map.groupBy(indexes, (index) => elementAt(partitionsIn(topic), index)),
+  ];
+  const partitions = partitionsIn(whole.topic);
+  const parts = partsOf(partitions.keys(), whole);
+  const append = (routed: WholeTopic, [partition, indexes]: Part, expectedNextOffset?: number) => {
     const part = {
       ...batches.of(indexes),
       topic: request.topic,
       expectedNextOffset,
       copiesTombstones: expectedNextOffset === undefined,
     };
-    return whole
+    return routed
       .run(APPEND, partition, part, (attempt, own) => whole.remote.append(attempt, own))
       .catch((thrown: unknown) => Promise.reject(renumbered(thrown, indexes)));
   };
   if (parts.length > 1) {
     // A leader checks a record against the topic's settings before it checks this offset, which no partition has.
     await whole.each(findDoubtful(whole, request, batches), (index) =>
-      append(elementAt(partitions, index), [index], Number.MAX_SAFE_INTEGER).catch((thrown) => {
-        if (!hasReason(thrown, "OFFSET_MISMATCH")) throw thrown;
-      }),
+      append(whole, [elementAt(partitions, index), [index]], Number.MAX_SAFE_INTEGER).catch(
+        (thrown) => {
+          if (!hasReason(thrown, "OFFSET_MISMATCH")) throw thrown;
+        },
+      ),
     );
   }
   let mayBeDone = false;
-  const appendPart = async ([partition, indexes]: (typeof parts)[number]) => {
-    try {
-      const done = await append(partition, indexes);
-      mayBeDone = true;
-      return done;
-    } catch (thrown) {
-      mayBeDone ||= parts.length > 1 && mayHaveWritten(thrown);
-      throw thrown;
-    }
-  };
   const copies = !whole.topic.isByKey && request.mayHaveTombstones;
   const atOnce = copies ? COPYING_PARTS_AT_ONCE : PARTITIONS_AT_ONCE;
-  const done = await forEachOf(parts, atOnce, appendPart).catch((thrown: unknown) => {
+  const appendPart = async (
+    routed: WholeTopic,
+    part: Part,
+  ): Promise<(readonly [Part, Acknowledgement])[]> => {
+    try {
+      const done = await append(routed, part);
+      mayBeDone = true;
+      return [[part, done]];
+    } catch (thrown) {
+      mayBeDone ||= parts.length > 1 && mayHaveWritten(thrown);
+      // Other parts may have been appended, so only this one is divided again. The service routes a single one again.
+      const topic = parts.length > 1 ? await routed.afterSplit(thrown) : undefined;
+      if (topic === undefined) throw thrown;
+      const split = routed.inLayout(topic);
+      return await appendAll(split, partsOf(part[1], split));
+    }
+  };
+  const appendAll = async (routed: WholeTopic, all: readonly Part[]) =>
+    (await forEachOf(all, atOnce, (part) => appendPart(routed, part))).flat();
+  const appended = await appendAll(whole, parts).catch((thrown: unknown) => {
     if (!mayBeDone || !(thrown instanceof ProglogError)) throw thrown;
     const effect =
       "The records of some partitions may have been appended; repeat the request only if its records have IDs";
     throw afterSomeParts(thrown, effect);
   });
+  const done = appended.map(([, acknowledgement]) => acknowledgement);
   if (parts.length === 1) return elementAt(done, 0);
   const placed: PlacedRecord[] = Array(partitions.length);
-  for (const [at, [partition, indexes]] of parts.entries())
-    place(elementAt(done, at), partition, indexes, placed);
+  for (const [[partition, indexes], acknowledgement] of appended)
+    place(acknowledgement, partition, indexes, placed);
   const weakest =
     done.find(({ durability }) => durability === "not-synced") ??
     done.find(({ durability }) => durability === "synced-one");

@@ -1,0 +1,79 @@
+/* Batches that their senders have routed before the topic grew (ADR 109). */
+
+import { hasReason } from "../../base/errors.ts";
+import { type Generation, hasSplit } from "../../base/generations.ts";
+import { partitionName, topicOfName } from "../../base/partitions.ts";
+import { errorOfMisrouted } from "../../topics/producers/misrouted-batches.ts";
+import { NEVER_UNCHANGED } from "../../topics/records/appends.ts";
+import { grownError, type PartitionedTopic } from "../../topics/records/partitioning.ts";
+import type { Acknowledgement, Appending, Partition, ProduceBatch } from "../../topics/topics.ts";
+import type { NodeSource } from "../node-source.ts";
+import type { TopicRequest } from "../operation.ts";
+
+type Batch = ProduceBatch & Pick<TopicRequest, "topicId">;
+
+/** The partition of a batch. */
+export interface BatchPlace {
+  readonly topic: Partition;
+  /** Set if the batch was routed by this generation, and so can only be a retry. */
+  readonly earlier?: Generation | undefined;
+}
+
+/** The earlier generation for which a batch that names the topic is meant. A producer can have been opened only on a single partition. */
+export function earlierGenerationOf(
+  { producer, topicId }: Batch,
+  { generations, id }: PartitionedTopic,
+): Generation | undefined {
+  if (topicId) return topicId === id ? undefined : generations?.find((one) => one.id === topicId);
+  return producer && generations?.find(({ partitionCount }) => partitionCount === 1);
+}
+
+/** Whether the batch means the same in the partitions that its keys have now. */
+export function followsSplits(batch: Batch, { generations }: PartitionedTopic): boolean {
+  const { expectedNextOffset, fencingToken, producer } = batch;
+  return hasSplit(generations) && (producer ?? fencingToken ?? expectedNextOffset) === undefined;
+}
+
+/**
+ * @param request has been routed to the partition, or names it
+ * @throws as `NodeSource.topicOf`
+ */
+export function placeOfBatch(node: NodeSource, request: TopicRequest, batch: Batch): BatchPlace {
+  const { routedIn, topic: name } = request;
+  const named = routedIn && earlierGenerationOf(batch, routedIn);
+  if (routedIn !== undefined && named !== undefined) {
+    const earlier = followsSplits(batch, routedIn) ? undefined : named;
+    return { topic: node.topicOf({ topic: name }), earlier };
+  }
+  try {
+    return { topic: node.topicOf(request) };
+  } catch (thrown) {
+    const grown = node.view.partitioned(topicOfName(name));
+    if (!hasReason(thrown, "PARTITION_REQUIRED") || grown === undefined) throw thrown;
+    const earlier = earlierGenerationOf(batch, grown);
+    // A stream still has the name that its topic had with one partition.
+    const isPlain = name === grown.name;
+    if (earlier === undefined || (isPlain && earlier.partitionCount > 1)) throw thrown;
+    return { topic: node.topicOf({ topic: isPlain ? partitionName(name, 0) : name }), earlier };
+  }
+}
+
+/** Returns the first response if the batch is a retry. @throws PARTITION_REQUIRED otherwise */
+export async function answerRetry(
+  topic: Partition,
+  earlier: Generation,
+  batch: ProduceBatch,
+  options: Appending,
+): Promise<Acknowledgement> {
+  const grown = topic.partition?.topic;
+  if (grown === undefined || hasSplit(grown.generations))
+    return await topic.produce(batch, { ...options, partitionCount: earlier.partitionCount });
+  const refusal = grownError(grown, earlier);
+  const hasProducer = batch.producer !== undefined;
+  if (!hasProducer && !batch.options?.some(({ id }) => id)) throw refusal;
+  try {
+    return await topic.produce({ ...batch, unchanged: NEVER_UNCHANGED }, options);
+  } catch (thrown) {
+    throw errorOfMisrouted(thrown, refusal, hasProducer);
+  }
+}
