@@ -18,7 +18,7 @@ import { readToEnd } from "../../support/topic-reads.ts";
 const KEYS = Array.from({ length: 40 }, (_, at) => `k${at}`);
 const OPTIONS = { settings: { keyFileRecords: 16 } };
 const ALWAYS = Number.POSITIVE_INFINITY;
-const STRIDE = isAtLeast("release") ? 1 : 3;
+const STRIDE = isAtLeast("release") ? 1 : 7;
 
 async function withTopic(serverCount: 1 | 3, seed = 1): Promise<Several> {
   const cluster = serverCount === 3 ? await Several.three(seed, OPTIONS) : new Several(seed);
@@ -29,7 +29,7 @@ async function withTopic(serverCount: 1 | 3, seed = 1): Promise<Several> {
   await cluster.run(handle.indexKeys());
   for (const part of [KEYS.slice(0, 17), KEYS.slice(17, 34), KEYS.slice(34)])
     await cluster.run(handle.produce({ records: part.map((key) => keyed(key, "old")) }));
-  await cluster.run(machine.keys.idle());
+  while ((await cluster.run(machine.keys.catchUp(async () => {}))) !== "current");
   return cluster;
 }
 
@@ -72,7 +72,9 @@ async function checkSplit(cluster: Several, count: number): Promise<void> {
       await cluster.until(
         () => replicaOf(server, partition)?.machine.state.nextOffset === nextOffset,
       );
-      await cluster.until(() => server.node.work.catalogue.state.partitionsOf("t").length === count);
+      await cluster.until(
+        () => server.node.work.catalogue.state.partitionsOf("t").length === count,
+      );
       const topic = server.node.topics.topic(partitionName("t", partition));
       const found = await cluster.run(readToEnd(topic, 0, { recordsMax: 100, bytesMax: 10_000 }));
       const records = found.map(({ body }) => fromBinary(RecordSchema, body));
@@ -122,6 +124,9 @@ test("the children share their parent's files, and have leaders at once", async 
   assert.equal(childFiles.length, parentFiles);
   assert.ok(childFiles.some((name) => name.endsWith(".keys")));
   assert.ok(fs.usedBytes < [...fs.sizes().values()].reduce((sum, bytes) => sum + bytes));
+  const { keys } = replicaOf(cluster.server("a"), 3)?.machine ?? assert.fail();
+  await cluster.run(keys.scrub(async () => {}));
+  assert.equal(keys.missingCount, 0);
   await checkSplit(cluster, 4);
   for (const server of cluster.running()) {
     assert.ok(!hasSnapshots(server));

@@ -19,6 +19,7 @@ const SEED_COUNT = isAtLeast("release") ? 200 : 10;
 const MUTANT_SEED_COUNT_MAX = 20;
 
 const results = new Map<number, ReplicasResult>();
+const withSplits: ReplicasResult["counts"][] = [];
 
 for (const seed of seedsFromEnv(SEED_COUNT)) {
   test(`replicas agree after every entry, and converge after faults (seed ${seed})`, async () => {
@@ -34,7 +35,8 @@ for (const seed of seedsFromEnv(SEED_COUNT)) {
 for (const focus of Object.keys(FOCUSES) as FocusName[]) {
   for (const seed of seedsFromEnv(SEED_COUNT / 10)) {
     test(`replicas agree in a run with a focus on ${focus} (seed ${seed})`, async () => {
-      const { violations } = await runReplicas(seed, { focus });
+      const { violations, counts } = await runReplicas(seed, { focus });
+      if (focus === "splits") withSplits.push(counts);
       const replay = `Repeat it: npm run suite -- sim --replicas --focus ${focus} --seed ${seed} --log`;
       assert.deepEqual(violations, [], `${violations.join("\n")}\n${replay}`);
     });
@@ -72,8 +74,8 @@ test("the seeds apply every kind of command, and interrupt all work", fromTier("
     "wrong outcome: reported",
     "wrong outcome: set aside",
   ];
-  const all = [...results.values()];
-  const missing = wanted.filter((name) => !all.some(({ counts }) => counts.has(name)));
+  const all = [...[...results.values()].map(({ counts }) => counts), ...withSplits];
+  const missing = wanted.filter((name) => !all.some((counts) => counts.has(name)));
   assert.deepEqual(missing, []);
 });
 

@@ -14,6 +14,7 @@ import type { Draw } from "../draw.ts";
 import { drawSizes } from "../sizes.ts";
 import { Violations } from "../violation.ts";
 import type { Focus } from "./focus.ts";
+import { SPLIT_COUNT_MAX } from "./splits.ts";
 import { Versions } from "./versions.ts";
 import { WrongOutcome } from "./wrong-outcome.ts";
 
@@ -51,6 +52,8 @@ export class Cluster {
   readonly focus: Focus | undefined;
   /** The topic under test. A restore replaces it. */
   topic = "t";
+  /** After a split, the run uses the partition that has the keys of this one. */
+  readonly #partition: number;
   /** The entries that any replica has applied. */
   entryCount = 0;
   /** Called when a server starts, before it uses its disk. */
@@ -65,6 +68,7 @@ export class Cluster {
   constructor(draw: Draw, core: RaftCore, { mayErr, focus, print }: ClusterOptions) {
     this.focus = focus;
     this.#print = print;
+    this.#partition = focus?.weights.split ? draw.integer(0, SPLIT_COUNT_MAX - 1) : 0;
     this.network = new SimNetwork({ clock: this.clock, random: draw.fork().random });
     const names = ["a", "b", "c", "d", "e"].slice(0, draw.one([3, 3, 3, 3, 3, 3, 4, 5]));
     this.servers = names.map((name) => {
@@ -98,7 +102,8 @@ export class Cluster {
 
   replicaOn(server: Machine, topic = this.topic): PlacedReplica | undefined {
     const node = this.nodeOf(server);
-    const replica = node?.work.replicas.get(node.work.catalogue.state.get(topic)?.id ?? 0);
+    const entries = node?.work.catalogue.state.partitionsOf(topic) ?? [];
+    const replica = node?.work.replicas.get(entries[this.#partition % entries.length]?.id ?? 0);
     return node && replica && { ...replica, server, node };
   }
 

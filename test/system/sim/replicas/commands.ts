@@ -19,6 +19,7 @@ import type { TransactionCommand } from "../../../../src/topics/transactions/com
 import { append, appendDelayed, openProducer } from "./appends.ts";
 import type { PlacedReplica } from "./cluster.ts";
 import { drawGroupSettings, drawTopicChanges } from "./settings.ts";
+import { splitTopic } from "./splits.ts";
 import type { Turn } from "./turn.ts";
 
 export type CommandKind =
@@ -62,7 +63,8 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
   ],
   clock: [1, ({ leader }) => leader.handle.resetTime()],
   "reset-id-times": [1, ({ leader }) => leader.handle.resetIdTimes()],
-  split: [0, () => false],
+  // Only the focus on splits gives it a weight.
+  split: [0, splitTopic],
   prune: [0, () => false],
   "walked-deadlines": [
     1,

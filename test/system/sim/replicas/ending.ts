@@ -41,8 +41,9 @@ export class Ending {
       const { appliedIndex } = leader.raft;
       const isQuiet = () =>
         replicas.every(
-          ({ raft, machine: { abortedEraser, isCompacting, keyEraser } }) =>
+          ({ raft, machine: { abortedEraser, foreign, isCompacting, keyEraser, state } }) =>
             raft.appliedIndex === appliedIndex &&
+            !foreign.covers(state.startOffset) &&
             !(isCompacting || abortedEraser.isDue || keyEraser.isDue),
         );
       if (!isQuiet()) return false;
@@ -59,6 +60,11 @@ export class Ending {
       return true;
     });
     await this.#checkErasedBytes();
+    await this.#expect("delete their seeds", () =>
+      this.#cluster.servers.every(
+        ({ disk }) => ![...disk.sizes().keys()].some((path) => path.includes(".seed-")),
+      ),
+    );
   }
 
   /** The reads above cannot see what an overwrite has left of a record, or a file that a crash has left behind. */
@@ -142,6 +148,7 @@ export class Ending {
         isCompacted ||
         record.fate === "aborted" ||
         history.isErased(record) ||
+        history.isForeign(record) ||
         history.hasLeft(record)
       );
     });

@@ -182,10 +182,10 @@ export class Faults {
       wall.offsetUs = this.#draw.one([-1, 0, 0, 1]) * this.#draw.scaled(1e5, 1e8);
     },
     "replication factor": () => {
-      const { servers, topic } = this.#cluster;
+      const { servers } = this.#cluster;
       const replicationFactor = this.#draw.integer(3, servers.length);
       void this.#workload.generate(({ leader }) =>
-        leader.node.topics.update(topic, { replicationFactor }, []),
+        leader.node.topics.update(leader.entry.name, { replicationFactor }, []),
       );
     },
   };

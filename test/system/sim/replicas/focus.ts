@@ -8,8 +8,9 @@ import type { Clients } from "./turn.ts";
 /** What a run fixes instead of drawing it, so that nearly every seed meets events that are rare otherwise. */
 export interface Focus {
   readonly settings: TopicSettings;
-  /** It sends only these commands. */
+  /** It sends only these commands, unless it {@link keepsUsual}. */
   readonly weights: Partial<Record<CommandKind, number>>;
+  readonly keepsUsual?: true;
   readonly mix?: Partial<Clients["mix"]>;
   readonly sizes?: Partial<NodeSettings>;
   /** The only fault: a leader that still has the entries takes over during each copy. */
@@ -56,6 +57,7 @@ export const FOCUSES = {
       "transaction end": 5,
     },
   },
+  splits: { settings: {}, weights: { split: 2 }, keepsUsual: true },
 } as const satisfies Record<string, Focus>;
 
 export type FocusName = keyof typeof FOCUSES;

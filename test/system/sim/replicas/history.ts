@@ -17,6 +17,7 @@ import type {
   CommandOutcome,
   PartitionState,
 } from "../../../../src/topics/state/partition-state.ts";
+import { isForeign, type Lineage } from "../../../../src/topics/state/splits.ts";
 import { NO_TOMBSTONE_REMOVAL } from "../../../../src/topics/state/tombstone-removal.ts";
 import type { TransactionKey } from "../../../../src/topics/transactions/commands.ts";
 
@@ -42,6 +43,7 @@ export class History {
   #compaction = NOT_COMPACTED;
   #abortedErasedEnd = 0;
   #hasErasedKeys = false;
+  #lineage: Lineage | undefined;
   #keyErasure = NO_KEY_ERASURE;
   #left = NO_TOMBSTONE_REMOVAL.removed;
   /** The last erasure of copies, and the compaction that had been decided before it. */
@@ -54,6 +56,29 @@ export class History {
 
   at(offset: number): KnownRecord | undefined {
     return this.#records.get(offset);
+  }
+
+  /** A copy that continues on its own. @param partition the child of the last split whose history it is */
+  fork(partition?: number): History {
+    const copy = new History();
+    copy.#compaction = this.#compaction;
+    copy.#abortedErasedEnd = this.#abortedErasedEnd;
+    copy.#hasErasedKeys = this.#hasErasedKeys;
+    copy.#keyErasure = this.#keyErasure;
+    copy.#left = this.#left;
+    copy.#erasure = this.#erasure;
+    copy.#lineage = this.#lineage && {
+      ...this.#lineage,
+      partition: partition ?? this.#lineage.partition,
+    };
+    const open = new Map(this.#open.map(({ record, key }) => [record, key]));
+    for (const record of this.#records.values()) copy.#list({ ...record }, open.get(record));
+    return copy;
+  }
+
+  /** Whether a split has given the record to another partition. */
+  isForeign({ body, offset }: KnownRecord, lineage = this.#lineage): boolean {
+    return lineage !== undefined && isForeign(lineage, body, 0, body.length, offset);
   }
 
   /** @param state as it is after the entry */
@@ -128,7 +153,7 @@ export class History {
   /** Whether a compaction or an erasure that has been decided removes the record. */
   isRemoved(record: KnownRecord, { endOffset, removedTombstonesEnd } = this.#compaction): boolean {
     const { offset, key, isTombstone, fate } = record;
-    if (this.isErased(record) || this.hasLeft(record)) return true;
+    if (this.isErased(record) || this.hasLeft(record) || this.isForeign(record)) return true;
     if (fate === "aborted") return offset < Math.max(endOffset, this.#abortedErasedEnd);
     if (key === undefined) return false;
     const supersedes = (later: KnownRecord) =>
@@ -147,7 +172,8 @@ export class History {
     return (
       offset >= this.#compaction.removedTombstonesEnd &&
       !this.isErased(record) &&
-      !this.hasLeft(record)
+      !this.hasLeft(record) &&
+      !this.isForeign(record)
     );
   }
 
@@ -209,6 +235,11 @@ export class History {
       isCopy: isCopy(body),
       fate: transaction ? "open" : "committed",
     };
+    this.#list(record, transaction);
+  }
+
+  #list(record: KnownRecord, transaction: TransactionKey | undefined): void {
+    const { offset, body, key } = record;
     this.#records.set(offset, record);
     const copy: FoundCopy = { originalOffset: 0, start: 0 };
     if (findCopy(body, 0, body.length, copy) && copy.start === body.length && !copy.dueMs)
@@ -222,11 +253,13 @@ export class History {
     orphanErasure: { id },
     keyErasure,
     deletionsEnd,
+    lineage,
     settings,
     tombstoneRemoval,
     transactions,
   }: PartitionState): void {
     this.#hasErasedKeys ||= erasesKeys({ settings, deletionsEnd }) || keyErasure.endOffset > 0;
+    this.#lineage = lineage;
     this.#compaction = compaction;
     if (id !== this.#erasure.id) this.#erasure = { id, compaction };
     this.#abortedErasedEnd = transactions.abortedErasedEnd;

@@ -149,6 +149,7 @@ export class Reads {
         for (const [at, frame] of frames.entries()) {
           const known = history.at(firstOffset + at);
           if (hasRecord(frame) || known === undefined || known.isCopy) continue;
+          if (history.isForeign(known)) continue;
           // Only a wrong leader plans a compaction of the window, which ADR 66 names as a limit.
           if (this.#cluster.wrong.hasHappened && known.offset < machine.state.compaction.endOffset)
             continue;

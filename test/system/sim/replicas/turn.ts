@@ -1,4 +1,5 @@
 import { FEATURE_LEVEL } from "../../../../src/base/features.ts";
+import { partitionOfKey } from "../../../../src/base/partitions.ts";
 import type { GroupCommand } from "../../../../src/topics/groups/commands.ts";
 import type { ProposedCommand } from "../../../../src/topics/state/commands.ts";
 import type {
@@ -65,8 +66,17 @@ export class Turn {
     return `${prefix}${this.draw.integer(1, 3)}`;
   }
 
+  /** A key of the leader's partition. */
   key(): Buffer {
-    const number = this.draw.scaled(1, this.clients.keyCount);
+    const { lineage, settings } = this.state;
+    for (let number = this.draw.scaled(1, this.clients.keyCount); ; number += 1) {
+      const key = this.#keyOf(number);
+      if (!lineage || partitionOfKey(key, settings.partitions ?? 1) === lineage.partition)
+        return key;
+    }
+  }
+
+  #keyOf(number: number): Buffer {
     // Keys have from none to four slashes, so some are deeper than the indexed prefixes.
     const path = [`u${number % 2}/`, `c${number % 3}:/`, "d/", "e:/"].slice(0, number % 5).join("");
     // Long keys fill the memory of a compaction, which then spills them.

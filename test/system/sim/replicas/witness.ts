@@ -10,6 +10,7 @@ import { kindOf } from "./commands.ts";
 import { History } from "./history.ts";
 import { printOutcomes } from "./outcomes.ts";
 import type { ReleasedReplica } from "./released-replica.ts";
+import { originOf } from "./splits.ts";
 
 /** What an entry was, and what came of it on one replica. */
 interface Applied {
@@ -45,6 +46,8 @@ export class Witness {
   readonly #cluster: Cluster;
   readonly #released: ReleasedReplica | undefined;
   readonly #topics = new Map<number, Watched>();
+  /** By the parent's ID and the new number of partitions. */
+  readonly #atSplits = new Map<string, History>();
   readonly #reconcilers: Reconciler[] = [];
   readonly #replicas = new WeakMap<PartitionMachine, LocalReplica>();
 
@@ -107,13 +110,21 @@ export class Witness {
   }
 
   historyOf({ entry }: LocalReplica): History {
-    return this.#watched(entry.id).history;
+    return this.#watched(entry).history;
   }
 
-  #watched(topicId: number): Watched {
-    const known = this.#topics.get(topicId) ?? { history: new History(), applied: new Map() };
-    this.#topics.set(topicId, known);
-    return known;
+  #watched(entry: LocalReplica["entry"]): Watched {
+    const known = this.#topics.get(entry.id);
+    if (known !== undefined) return known;
+    const origin = originOf(entry);
+    const inherited = origin && this.#atSplits.get(`${origin.parentId} ${origin.count}`);
+    const watched = {
+      history: inherited?.fork(origin?.partition) ?? new History(),
+      applied: new Map(),
+    };
+    // A child without a seed may exist before any replica has applied the split.
+    if (origin === undefined || inherited !== undefined) this.#topics.set(entry.id, watched);
+    return watched;
   }
 
   #find(machine: PartitionMachine): LocalReplica | undefined {
@@ -137,7 +148,7 @@ export class Witness {
   ): void {
     const cluster = this.#cluster;
     const { id, name, replicaId } = this.#replicaOf(machine).entry;
-    const { history, applied } = this.#watched(id);
+    const { history, applied } = this.#watched(this.#replicaOf(machine).entry);
     const own: Applied = {
       replicaId,
       startOffset: machine.state.startOffset,
@@ -152,6 +163,8 @@ export class Witness {
       cluster.entryCount += 1;
       const entry = decodeEntry(payload);
       history.add(entry, outcomes, machine.state);
+      if (outcomes.some((outcome) => outcome.kind === "split" && !outcome.isRepeated))
+        this.#atSplits.set(`${id} ${machine.state.settings.partitions}`, history.fork());
       const kinds = entry.commands.map(kindOf);
       for (const kind of kinds) cluster.count(`command: ${kind}`);
       for (const outcome of outcomes)

@@ -38,9 +38,9 @@ export class Workload {
     };
     this.#generators = Object.entries(GENERATORS).flatMap(([kind, [usual, generate]]) => {
       const factor = kind === "append" ? 2 : draw.one([0, 1, 2, 3]);
-      const weight = cluster.focus
-        ? (cluster.focus.weights[kind as CommandKind] ?? 0)
-        : usual * factor;
+      const { focus } = cluster;
+      const otherwise = focus === undefined || focus.keepsUsual ? usual * factor : 0;
+      const weight = focus?.weights[kind as CommandKind] ?? otherwise;
       return Array.from({ length: Math.ceil(weight) }, () => generate);
     });
   }
