@@ -1,4 +1,3 @@
-import { MIB } from "../../base/units.ts";
 import { dividedEndOf } from "../reading/foreign-filter.ts";
 import type { StoredPartition } from "../reading/reader.ts";
 import { isForeign, type Lineage, splitCountOf, splitOffsetOf } from "../state/splits.ts";
@@ -7,15 +6,13 @@ import type { Pass, VisitRecord } from "./pass.ts";
 import { noteProgress } from "./progress.ts";
 import type { Rule, Sweep } from "./rule.ts";
 
-/** A pass ends with the segment that reaches this size, so that other partitions get their turns. */
-const STEP_BYTES = 32 * MIB;
-
 /**
  * The rule that removes the foreign records after a split (ADR 109). It has every inherited segment rewritten, even one without such
  * records, because other partitions may share its files.
  *
- * The old files are freed when the last of those partitions has replaced them. None of them therefore takes a step while another
- * is behind. The rule also joins the rewrites of other rules, which would otherwise copy foreign records, so it must come last.
+ * The old files are freed when the last of those partitions has replaced them. A pass therefore takes one segment, and none while
+ * another partition is behind. The rule also joins the rewrites of other rules, which would otherwise copy foreign records. It must
+ * therefore come last.
  */
 export class Divider implements Rule {
   readonly canWait = true;
@@ -58,7 +55,7 @@ export class Divider implements Rule {
     if (lineage?.isPruned !== true || relativesEnd === undefined) return undefined;
     const [from, end] = [this.endOffset, splitOffsetOf(lineage)];
     const isAhead = from > relativesEnd;
-    let leftBytes = isAhead ? 0 : STEP_BYTES;
+    let hasTurn = !isAhead;
     /** The end of the last visit; undefined once the pass has left a segment as it was. */
     let reached: number | undefined = from;
     const advance = (endOffset: number) =>
@@ -68,11 +65,11 @@ export class Divider implements Rule {
       isIncidental: isAhead,
       async find(visit) {
         if (visit.end <= from) return new ExactRanges();
-        if (leftBytes <= 0 && !visit.compacts && visit.removed.rangeCount === 0) {
+        if (!hasTurn && !visit.compacts && visit.removed.rangeCount === 0) {
           reached = undefined;
           return new ExactRanges();
         }
-        for (const { storeBytes } of visit.segments) leftBytes -= storeBytes;
+        hasTurn = false;
         if (reached !== undefined) reached = visit.end;
         visit.isShared = true;
         return await pass.select([[visit.first, Math.min(visit.end, end)]], foreignTestOf(lineage));
