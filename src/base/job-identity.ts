@@ -21,7 +21,12 @@ export function printJobId(
   offset: number | bigint,
   headers: readonly Header[] = [],
 ): string {
+  return `${partition ?? 0}-${originalOffsetOf(offset, headers)}`;
+}
+
+/** The offset that the append of a record returned. */
+export function originalOffsetOf(offset: number | bigint, headers: readonly Header[] = []) {
   const header = headers.findLast(({ name }) => name === "proglog-original-offset");
   const original = header ? new TextDecoder().decode(header.value) : "";
-  return `${partition ?? 0}-${/^\d{1,16}$/.test(original) ? original : offset}`;
+  return /^\d{1,16}$/.test(original) ? BigInt(original) : offset;
 }

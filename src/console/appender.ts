@@ -1,7 +1,9 @@
 import { equals } from "@bufbuild/protobuf";
-import type { Client } from "@connectrpc/connect";
+import { type Client, ConnectError } from "@connectrpc/connect";
 import { partitionName, partitionOfId, partitionOfKey } from "../base/partitions.ts";
 import { TEMPORARY_PRODUCER_PREFIX } from "../base/temporary-producers.ts";
+import { layoutOf } from "../client-core/partition-layout.ts";
+import { ErrorInfoSchema } from "../gen/google/rpc/error_details_pb.ts";
 import type { LogService, ProduceResponse } from "../gen/proglog/v1/log_service_pb.ts";
 import { type Record as LogRecord, RecordSchema } from "../gen/proglog/v1/record_pb.ts";
 import { ID_HEADER, SERVER_HEADERS } from "./headers.ts";
@@ -12,27 +14,40 @@ import type { Layout } from "./topic-state.ts";
 /** Appends the records of one form. A record that is sent twice in a row is appended once, even if a response was lost. */
 export class Appender {
   readonly #log: Client<typeof LogService>;
-  readonly #layout: Layout;
   #last:
     | { record: LogRecord; named: number | undefined; send: () => Promise<ProduceResponse> }
     | undefined;
 
-  constructor(log: Client<typeof LogService>, layout: Layout) {
+  constructor(log: Client<typeof LogService>) {
     this.#log = log;
-    this.#layout = layout;
   }
 
   /** @param named the partition, if the visitor has chosen one @throws {RangeError} for a header of the server */
-  async append(record: LogRecord, named: number | undefined): Promise<ProduceResponse> {
+  async append(
+    layout: Layout,
+    record: LogRecord,
+    named: number | undefined,
+  ): Promise<ProduceResponse> {
     let last = this.#last;
     if (last === undefined || last.named !== named || !equals(RecordSchema, last.record, record))
-      last = { record, named, send: await this.#prepare(record, named) };
+      last = { record, named, send: await this.#prepare(layout, record, named) };
     this.#last = last;
-    return await last.send();
+    try {
+      return await last.send();
+    } catch (thrown) {
+      const [info] = ConnectError.from(thrown).findDetails(ErrorInfoSchema);
+      const { reason, metadata = {} } = info ?? {};
+      if (reason !== "PARTITION_REQUIRED" && reason !== "TOPIC_REPLACED") throw thrown;
+      // The next attempt uses the page's layout. Unless the server rules out an earlier success, the visitor decides on it.
+      this.#last = undefined;
+      if (metadata["stored"] !== "no") throw thrown;
+      const { topicId, ...grown } = layoutOf(metadata);
+      return await this.append({ ...layout, ...grown, id: BigInt(topicId) }, record, named);
+    }
   }
 
-  async #prepare(entered: LogRecord, named: number | undefined) {
-    const { name, id: topicId, isByKey, partitionCount } = this.#layout;
+  async #prepare(layout: Layout, entered: LogRecord, named: number | undefined) {
+    const { name, id: topicId, isByKey, partitionCount } = layout;
     const { record, id } = splitId(entered);
     // A producer belongs to one partition, so the server cannot choose it.
     const ofKey = record.key.length > 0 ? partitionOfKey(record.key, partitionCount) : undefined;

@@ -38,7 +38,7 @@ export function ProduceForm(props: {
   const { layout, draft, onDone } = props;
   const { partitionCount, isByKey } = layout;
   const isByClient = partitionCount > 1 && !isByKey;
-  const appender = useMemo(() => new Appender(log, layout), [layout]);
+  const appender = useMemo(() => new Appender(log), [layout.name]);
   const [done, setDone] = useState<string>();
   const [isDeletion, setIsDeletion] = useState(draft?.deletion === true);
   /** A value that was refused as broken JSON. */
@@ -84,7 +84,7 @@ export function ProduceForm(props: {
       ? parsePartition(`${fields.get("partition")}`, partitionCount)
       : undefined;
     const { firstOffset, partition, duplicate } = await appender
-      .append({ ...record, erases }, named)
+      .append(layout, { ...record, erases }, named)
       .catch(explainFailure);
     const place = `offset ${firstOffset}${partition === undefined ? "" : ` of partition ${partition}`}`;
     setDone(duplicate ? `This record was already appended, at ${place}.` : `Appended at ${place}.`);

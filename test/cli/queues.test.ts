@@ -118,6 +118,7 @@ test("a stopped command fails even if it exits with 0, and only after its childr
     partition: 0,
     attempt: 1,
     isLastAttempt: false,
+    id: "0-0",
     idempotencyKey: "",
     say() {},
   };

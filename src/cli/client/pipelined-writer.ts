@@ -10,7 +10,6 @@ import { BatchQueue, isRefusal, TOO_MUCH } from "../../client-core/append/batch-
 import type { ProducerEpoch } from "../../client-core/append/producer-state.ts";
 import type { Failure } from "../../client-core/failure.ts";
 import type { Leader } from "../../client-core/leaders.ts";
-import { layoutOf, type PartitionLayout } from "../../client-core/partition-layout.ts";
 import { encodeRequest, type UnchangedKeys } from "../../client-core/produce-request.ts";
 import type { EncodedBatch } from "../../client-core/records.ts";
 import { isUnavailable } from "../../client-core/servers.ts";
@@ -65,8 +64,6 @@ export interface PipelinedWriterOptions extends WriteAddress {
    * fails instead.
    */
   readonly reopen?: () => Promise<WriteTarget | undefined>;
-  /** Called when the topic has grown. Returns the partition's present name and route, or undefined if writing must fail. */
-  readonly onGrown?: (layout: PartitionLayout) => WriteAddress | undefined;
   /** Further header fields of each call. */
   readonly headers?: Readonly<Record<string, string>>;
   /** Keys that must be unchanged. Every batch has this condition, so use it for a single batch. */
@@ -148,7 +145,6 @@ export class PipelinedWriter {
   readonly #limits = new BatchLimits();
   /** One of the batches is too large. They are sent one at a time, until the server refuses that one. */
   #isSendingAlone = false;
-  #address: WriteAddress;
   #topicId = 0;
   /** The refusal for which the target has to be opened again. */
   #outdated: unknown;
@@ -171,7 +167,6 @@ export class PipelinedWriter {
 
   constructor(options: PipelinedWriterOptions) {
     this.#options = options;
-    this.#address = options;
     const { random, retryMs, producer, open } = options;
     const hasProducer = producer !== undefined || open !== undefined;
     this.#queue = new BatchQueue({ kind: "streaming", random, retryMs, hasProducer });
@@ -237,7 +232,7 @@ export class PipelinedWriter {
       queue.begin(clock.monotonicMs());
       const unopened = queue.needsOpening ? await this.#open() : undefined;
       if (unopened !== undefined && unopened === this.#outdated) return this.#fail(unopened);
-      const stream = { leader: this.#address.leader?.(), isLeft: false, isOver: false };
+      const stream = { leader: this.#options.leader?.(), isLeft: false, isOver: false };
       const thrown = unopened ?? (await this.#runStream(stream));
       const isIdle = this.inFlight === 0;
       if (thrown === undefined) {
@@ -246,7 +241,7 @@ export class PipelinedWriter {
       }
       const failure = failureOf(thrown);
       if (isIdle && (this.#isFinishing || failure.isRetryable)) break;
-      if (this.#followGrowth(failure) || this.#adaptToLimits(failure)) continue;
+      if (this.#adaptToLimits(failure)) continue;
       // The leader took none of the batches, so they can take the usual route even without a producer.
       const isUnanswered = !isIdle && this.summary.records === answeredBefore;
       const isUntaken = isUnanswered && !failure.mayBeDone && !isRefusal(failure);
@@ -296,21 +291,6 @@ export class PipelinedWriter {
   }
 
   /**
-   * A server that refuses a topic's earlier ID takes no later batch of the stream, so even a writer without a producer can
-   * send them again. The partition keeps its producers, so the batches keep their numbers, and a retry is still recognized.
-   * @returns true if the topic has grown, and the next stream has its new ID
-   */
-  #followGrowth({ metadata, mayBeDone }: Failure): boolean {
-    if (mayBeDone || metadata["grownFrom"] !== `${this.#topicId}`) return false;
-    const layout = layoutOf(metadata);
-    const address = this.#options.onGrown?.(layout);
-    if (address === undefined) return false;
-    this.#address = address;
-    this.#topicId = layout.topicId;
-    return true;
-  }
-
-  /**
    * A server takes nothing of a stream behind a batch that is too large, so its parts can have the sequence numbers from its
    * own on. The refusal of a whole message does not say which batch that is, unless it was sent alone.
    * @returns true if the next stream has smaller batches, or fewer at a time
@@ -330,7 +310,7 @@ export class PipelinedWriter {
 
   /** True when a new stream would go to another server. */
   #hasMoved({ leader }: Stream): boolean {
-    return this.#address.leader?.() !== leader;
+    return this.#options.leader?.() !== leader;
   }
 
   /** @returns what went wrong, or undefined when all is answered and none will follow on this stream. */
@@ -342,7 +322,7 @@ export class PipelinedWriter {
     const isWaiting =
       (producer ?? open ?? openLater) && (() => this.#queue.producer.isOpen && this.inFlight > 0);
     try {
-      const response = await this.#address.transport.stream(
+      const response = await this.#options.transport.stream(
         RAW_PRODUCE_STREAM,
         AbortSignal.any([this.#options.signal, silent]),
         0,
@@ -384,7 +364,7 @@ export class PipelinedWriter {
   }
 
   async *#messages(stream: Stream): AsyncGenerator<Empty> {
-    const { topic, copiesTombstones } = this.#address;
+    const { topic, copiesTombstones } = this.#options;
     const { unchanged } = this.#options;
     while (!stream.isOver) {
       if (this.#queue.sentCount < this.inFlight) {

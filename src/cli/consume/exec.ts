@@ -3,7 +3,6 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync } from "node:fs";
 import { onAbort } from "../../base/abortable.ts";
 import { UsageError } from "../../base/command-errors.ts";
-import { printJobId } from "../../base/job-identity.ts";
 import { requirePermission } from "../../platform/permissions.ts";
 import { Pipe } from "../../platform/pipe.ts";
 import { HAS_PROCESS_GROUPS, killTree, stopTree } from "../../platform/process-tree.ts";
@@ -132,7 +131,7 @@ function variablesOf(job: Job): Record<string, string> {
   const { record } = job;
   return {
     PROGLOG_TOPIC: job.topic,
-    PROGLOG_JOB: printJobId(job.partition, record.offset, record.headers()),
+    PROGLOG_JOB: job.id,
     PROGLOG_PARTITION: String(job.partition),
     PROGLOG_OFFSET: String(record.offset),
     PROGLOG_TIME: printTime(record.appendTimeUs),

@@ -1,5 +1,4 @@
 import type { Clock } from "../../base/environment.ts";
-import { printJobId } from "../../base/job-identity.ts";
 import { GroupOrder, type GroupSettings } from "../../gen/proglog/v1/group_service_pb.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { printCommand } from "../shell-command.ts";
@@ -41,9 +40,8 @@ export function pauseNotice(topic: string, group: string, isPaused: boolean): st
 
 /** Says what a new dead letter blocks, and how to resolve that. */
 export function deadLetterNotice(
-  { topic, record }: Job,
+  { id, topic, record }: Job,
   group: string,
-  partition: number | undefined,
   settings: Settings,
 ): string {
   const notice = "The record becomes a dead letter";
@@ -51,7 +49,7 @@ export function deadLetterNotice(
   const isOrdered = isTotal || (settings?.order !== GroupOrder.NONE && record.key.length > 0);
   if (!isOrdered || settings?.continuePastAside) return notice;
   const blocked = isTotal ? "all later records" : "its key";
-  const job = [topic, group, printJobId(partition, record.offset, record.headers())];
+  const job = [topic, group, id];
   return [
     `${notice}, and ${settings ? "blocks" : "may block"} ${blocked} until you run one of:`,
     printCommand("job retry", job),

@@ -2,7 +2,7 @@ import { setMaxListeners } from "node:events";
 import { hostname } from "node:os";
 import { onAbort } from "../../base/abortable.ts";
 import { CommandError } from "../../base/command-errors.ts";
-import { printJobId } from "../../base/job-identity.ts";
+import { originalOffsetOf, printJobId } from "../../base/job-identity.ts";
 import {
   namePartitions,
   parsePartitionName,
@@ -17,12 +17,13 @@ import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import type { Delivery, GroupMember } from "../../client-core/group-member.ts";
 import { runPartitions } from "../../client-core/group-scheduler.ts";
 import { GroupStops } from "../../client-core/group-stops.ts";
-import { idempotencyKeyOf } from "../../client-core/idempotency-key.ts";
+import { idempotencyKeyOf, originOf } from "../../client-core/idempotency-key.ts";
 import { WEB_RANDOM } from "../../client-core/random.ts";
 import {
   Outcome,
   ReachedLimit,
   type ReceivedRecord,
+  type ReceiveResponse,
 } from "../../gen/proglog/v1/group_service_pb.ts";
 import { SystemClock } from "../../platform/runtime.ts";
 import { failureOf } from "../client/failure.ts";
@@ -91,8 +92,8 @@ class GroupWorker {
   /** Stops the running handlers. */
   readonly #canceled = new AbortController();
   #attemptsMax = Number.POSITIVE_INFINITY;
-  /** The `original_name` that each partition has last reported. */
-  readonly #originalNames = new Map<string | undefined, string>();
+  /** The response that has delivered each record. */
+  readonly #responses = new WeakMap<object, Pick<ReceiveResponse, "inherited" | "originalName">>();
   readonly #finished = new AbortController();
   readonly #settingsOf: ReturnType<typeof settingsReader>;
   readonly #stops = new GroupStops((_name, { message }) => {
@@ -181,7 +182,7 @@ class GroupWorker {
     const receive: typeof groups.receive = async (request, options) => {
       const response = await groups.receive(request, options);
       if (response.maxAttempts > 0) this.#attemptsMax = response.maxAttempts;
-      this.#originalNames.set(request.topic, response.originalName);
+      for (const { record } of response.records) if (record) this.#responses.set(record, response);
       return response;
     };
     return {
@@ -250,7 +251,7 @@ class GroupWorker {
       const record = new ConsumedRecord();
       for (const [at, message] of messages.entries()) {
         showMessage(record, message);
-        const job = printJobId(partition, record.offset, message.record?.headers);
+        const job = this.#jobIdOf(message, partition);
         format(record, stdout, { partition, job }, decoded[at]);
       }
       await stdout.flush();
@@ -264,6 +265,12 @@ class GroupWorker {
     }
   }
 
+  #jobIdOf(message: NonNullable<ReceivedRecord["record"]>, partition: number | undefined): string {
+    const offset = originalOffsetOf(message.offset, message.record?.headers);
+    const origin = originOf(this.#responses.get(message)?.inherited ?? [], Number(offset));
+    return printJobId(origin?.partition ?? partition, offset);
+  }
+
   async #handle(lease: Lease, received: ReceivedRecord, handling: Handling): Promise<void> {
     const { member, delivery, partition } = lease;
     const { record: message, attempt } = received;
@@ -272,14 +279,18 @@ class GroupWorker {
     showMessage(record, message);
     const topic = topicOfName(this.#what.topic);
     const address = partition === undefined ? topic : partitionName(topic, partition);
-    const place = `Job ${printJobId(partition, record.offset, record.headers())}`;
+    const id = this.#jobIdOf(message, partition);
+    const place = `Job ${id}`;
+    const { inherited = [], originalName } = this.#responses.get(message) ?? {};
+    const origin = originOf(inherited, record.offset)?.originalName ?? (originalName || address);
     const job: Job = {
       record,
       topic,
       partition: partition ?? 0,
+      id,
       attempt,
       isLastAttempt: attempt >= this.#attemptsMax,
-      idempotencyKey: idempotencyKeyOf(this.#originalNames.get(address) || address, record),
+      idempotencyKey: idempotencyKeyOf(origin, record),
       say: (notice) => this.#context.say(`${place}: ${notice}`),
     };
     const isCanceled = () => delivery.canceled.has(message.offset);
@@ -292,7 +303,7 @@ class GroupWorker {
         return { failure, settings, wasLeased: !leaseEnded.aborted };
       },
     );
-    const deadLettered = () => deadLetterNotice(job, this.#what.group, partition, settings);
+    const deadLettered = () => deadLetterNotice(job, this.#what.group, settings);
     const report = (text: string) => {
       this.#failedCount += 1;
       this.#context.say(`${place}, attempt ${attempt}: ${text}`);

@@ -6,6 +6,8 @@ export interface Job {
   readonly topic: string;
   /** 0 for a topic that is not partitioned. */
   readonly partition: number;
+  /** The job's ID, which names another partition if a split has moved the record. */
+  readonly id: string;
   readonly attempt: number;
   readonly isLastAttempt: boolean;
   readonly idempotencyKey: string;

@@ -47,13 +47,16 @@ export function readNewestFirst(
           new BinaryReader(fields.find((one) => one.no === no)?.data ?? Uint8Array.of(0));
         isAtEnd = fieldOf(CONSUME_RESPONSE_AT_END_NUMBER).bool();
         request.cursor = fieldOf(CONSUME_RESPONSE_CURSOR_NUMBER).string();
+        // The cursor identifies the topic from here on, also if that grows.
+        request.topicId = 0n;
         request.consistency = ReadConsistency.UNSPECIFIED;
         moveTo(fieldOf(CONSUME_RESPONSE_START_CURSOR_NUMBER).string());
         yield {
           forEachRecord(visit: (record: ConsumedRecord, partition?: number) => boolean) {
             let isWhole = true;
-            new ReadMessage(fields).forEachRecord(record, () => {
-              const partition = record.partition ?? only ?? 0;
+            const message = new ReadMessage(fields);
+            message.forEachRecord(record, () => {
+              const partition = record.partition ?? message.partition ?? only ?? 0;
               place.positions[partition] = { offset: record.offset, cleanOffset: 0 };
               count += 1;
               isWhole = visit(record, partition);

@@ -1,8 +1,13 @@
 import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
-import { type Cursor, formatCursor, parseCursor } from "../../base/cursor.ts";
+import {
+  type Cursor,
+  earlierIdOf,
+  extendCursor,
+  formatCursor,
+  parseCursor,
+} from "../../base/cursor.ts";
 import { partitionName, partitionOfKey, partitionWithId } from "../../base/partitions.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
-import { afterGrowth } from "../../client-core/cursor.ts";
 import {
   PartitionedReader,
   type PartitionedReadOptions,
@@ -78,32 +83,21 @@ export async function openReader(
     layout = layoutIn(thrown);
   }
   checkPartition(topic, layout, wanted.partition);
-  if ("positions" in start && !layout.isByKey && start.topicId !== layout.topicId) {
-    // Only the server knows the IDs that the topic had before it grew. It always refuses this request.
-    const request = {
-      topic,
-      topicId: BigInt(start.topicId),
-      key: selection.key,
-      onePartition: true,
-    };
-    const refusal = await server.log.consume(request).catch((thrown: unknown) => thrown);
-    const { isRetryable, metadata } = failureOf(refusal);
-    if (isRetryable) throw refusal;
-    const cursor = afterGrowth(start, metadata) ?? start;
-    if (metadata["topicId"] === `${cursor.topicId}`)
-      return mergePartitions(
-        server,
-        context,
-        { ...wanted, start: cursor },
-        layoutIn(refusal),
-        wanted.partition,
-      );
-  }
   const hasKey = layout.isByKey && selection.key.length > 0 && !selection.isPrefix;
+  if ("positions" in start && start.topicId !== layout.topicId) {
+    // These reads accept the cursor of one partition as it is.
+    const isOwn =
+      layout.isByKey && start.positions.length === 1 && (hasKey || wanted.partition === 0);
+    const grown = isOwn ? undefined : await layoutAfter(server, wanted, start, layout);
+    if (grown !== undefined) {
+      const continued = { ...wanted, start: extendCursor(start, grown) };
+      return mergePartitions(server, context, continued, grown, wanted.partition);
+    }
+  }
   const partition =
     wanted.partition ?? (hasKey ? partitionOfKey(selection.key, layout.partitionCount) : undefined);
   const isWhole = "positions" in start ? start.positions.length > 1 : partition === undefined;
-  if (isWhole) return mergePartitions(server, context, wanted, layout, partition);
+  if (isWhole) return mergePartitions(server, context, wanted, layout, wanted.partition);
   if (partition !== undefined) return await openPartition(server, context, wanted, partition);
   const own =
     "positions" in start
@@ -113,6 +107,33 @@ export async function openReader(
   throw new UsageError(
     `Cannot read all of topic ${topic} from this cursor: it covers only one partition. Add --partition ${own}`,
   );
+}
+
+/** The present layout, if the cursor has covered the whole topic before it grew. Only the server knows the earlier IDs. */
+async function layoutAfter(
+  { log }: ServerConnection,
+  { topic, selection }: WantedRecords,
+  cursor: Cursor,
+  layout: Layout,
+): Promise<Layout | undefined> {
+  const selected = { key: selection.key, keyIsPrefix: selection.isPrefix === true, maxRecords: 1 };
+  try {
+    await log.consume({ topic, topicId: BigInt(cursor.topicId), onePartition: true, ...selected });
+    // The read of a key is accepted with any earlier ID.
+    return layout;
+  } catch (thrown) {
+    const { isRetryable, metadata } = failureOf(thrown);
+    if (isRetryable) throw thrown;
+    if (earlierIdOf(metadata) !== `${cursor.topicId}`) return undefined;
+    // Partition 0 has kept the ID of a topic with one partition. A child refuses its cursor if that lies beyond the split.
+    if (layout.isByKey && cursor.positions.length === 1)
+      await log.consume({
+        topic: partitionName(topic, 1),
+        cursor: formatCursor(cursor),
+        ...selected,
+      });
+    return layoutIn(thrown);
+  }
 }
 
 /** Continues the read of a topic that had one partition with another reader, if the topic grows. */
@@ -127,7 +148,7 @@ function throughGrowth(
       try {
         yield* first.messages();
       } catch (thrown) {
-        if (failureOf(thrown).metadata["grownFrom"] === undefined) throw thrown;
+        if (earlierIdOf(failureOf(thrown).metadata) === undefined) throw thrown;
         reader = await reopen(parseCursor(first.mark()()) as Cursor);
         yield* reader.messages();
       }
@@ -140,16 +161,20 @@ function throughGrowth(
 async function openPartition(
   server: ServerConnection,
   context: CommandContext,
-  { topic, start, isAnew, selection, isFollowing, signal }: WantedRecords,
+  wanted: WantedRecords,
   partition: number | undefined,
 ): Promise<TopicReader> {
+  const { topic, start, isAnew, selection, isFollowing, signal } = wanted;
+  // If the key has selected the partition, the server follows it through splits, and checks the cursor's ID.
+  const followsKey = partition !== undefined && wanted.partition === undefined;
   const name = partition === undefined ? topic : partitionName(topic, partition);
   const cursor = "positions" in start ? start : undefined;
   const place = "positions" in start ? placeOf(start) : start;
   const found = await findSelectedPlace(server, name, place, selection);
   const { nextOffset } = found;
-  const topicId = Number(found.topicId);
-  if (cursor !== undefined && (cursor.topicId !== topicId || cursor.positions.length > 1))
+  let topicId = cursor?.topicId ?? Number(found.topicId);
+  const isOwnId = topicId === Number(found.topicId);
+  if (cursor !== undefined && (!(isOwnId || followsKey) || cursor.positions.length > 1))
     throw foreignCursor(topic);
   // A reader that names an offset may have read the records before it at any time in the past.
   const isContinuing = place.at === "offset" && !isAnew;
@@ -162,11 +187,11 @@ async function openPartition(
     recordCount: hasKnownCount ? nextOffset - offset : undefined,
     async *messages() {
       if (found.isHeldBack) context.say(isFollowing ? HELD_UP : HELD_BACK);
-      if (!isFollowing && offset === (isNewestFirst ? 0 : nextOffset)) return;
+      if (isOwnId && !isFollowing && offset === (isNewestFirst ? 0 : nextOffset)) return;
       const messages = read({
         ...commonOptions(server),
         ...lossReport(server, context),
-        topic: name,
+        topic: followsKey ? topic : name,
         topicId,
         start: { offset },
         cleanOffset,
@@ -177,12 +202,13 @@ async function openPartition(
       });
       for await (const message of messages) {
         cleanOffset = message.cleanOffset || cleanOffset;
+        topicId = message.topicId;
         yield {
           forEachRecord(visit) {
             let isWhole = true;
             message.forEachRecord(record, () => {
               offset = isNewestFirst ? record.offset : record.offset + 1;
-              isWhole = visit(record, partition);
+              isWhole = visit(record, message.partition ?? partition);
               return isWhole;
             });
             if (isWhole) offset = message.resumeOffset;
@@ -191,8 +217,8 @@ async function openPartition(
       }
     },
     mark() {
-      const positions = [{ offset, cleanOffset }];
-      return () => formatCursor({ topicId, positions, timeUs: 0 });
+      const cursor = { topicId, positions: [{ offset, cleanOffset }], timeUs: 0 };
+      return () => formatCursor(cursor);
     },
   };
 }

@@ -1,5 +1,4 @@
 import { isUtf8 } from "node:buffer";
-import { printJobId } from "../../base/job-identity.ts";
 import { plural } from "../results.ts";
 import { printTime } from "../time.ts";
 import type { Job } from "./handler.ts";
@@ -100,7 +99,7 @@ function ownHeaders(job: Job): Record<string, string> {
     "user-agent": "proglog",
     "idempotency-key": job.idempotencyKey,
     "proglog-topic": job.topic,
-    "proglog-job": printJobId(job.partition, record.offset, record.headers()),
+    "proglog-job": job.id,
     "proglog-partition": String(job.partition),
     "proglog-offset": String(record.offset),
     "proglog-time": printTime(record.appendTimeUs),

@@ -15,8 +15,9 @@ import { printKey } from "../consume/selection.ts";
 import type { CommandContext } from "../context.ts";
 import { checkPartition, findTopic, type Layout } from "../partitions.ts";
 import { lossReport, type ServerConnection } from "../server-connection.ts";
+import { GrowingWriter } from "./growing-writer.ts";
 import { describeAppended } from "./reports.ts";
-import { type BatchLimits, TopicWriter } from "./topic-writer.ts";
+import type { BatchLimits } from "./topic-writer.ts";
 
 /** How long `produce` waits to learn the settings and the leaders of partitions, which it can do without. */
 const PARTITIONS_MS = 2_000;
@@ -46,7 +47,7 @@ export interface TargetFlags {
 
 /** An existing topic, and the writer that appends to it. */
 export interface Target {
-  readonly writer: TopicWriter;
+  readonly writer: GrowingWriter;
   /** As it was at the start. Undefined if no replica has responded. */
   readonly found: Topic | undefined;
   /** Largest encoded record that the topic takes. */
@@ -89,16 +90,6 @@ export async function openTarget(
     needsProducer && !isPartitioned
       ? await openProducer(server, topic, flags.producerId ?? newProducerId(true))
       : undefined;
-  /** @returns false if the run cannot continue, because a condition now requires --partition */
-  const grow = (next: PartitionLayout): boolean => {
-    if (unchanged !== undefined && flags.partition === undefined) return false;
-    // Each partition reports the growth.
-    if (next.topicId <= layout.topicId) return true;
-    layout = next;
-    context.say(`Topic ${topic} has grown to ${next.partitionCount} partitions`);
-    writer.grow({ layout, partition: partitionOfAll(flags, next), spread: spreadOf(next) });
-    return true;
-  };
   const optionsOf = (own: number) => {
     let attempts = 0;
     // A run that has outlasted its temporary producer is not short, and would only lose the next one too.
@@ -111,7 +102,8 @@ export async function openTarget(
       hasProducer = true;
       return producer;
     };
-    const isOptional = !needsProducer && own === 0;
+    const isOnly = layout.partitionCount === 1;
+    const isOptional = isOnly && !needsProducer;
     const open = async (): Promise<WriteTarget> => ({
       topicId: layout.topicId,
       ...(!isOptional && { producer: await openOwn() }),
@@ -129,31 +121,41 @@ export async function openTarget(
       isTemporary = false;
       return await open();
     };
-    const address = () => ({
+    const address = {
       ...server.toWrite(nameOf(own)),
       topic: nameOf(own),
       copiesTombstones: !layout.isByKey && flags.partition === undefined,
-    });
-    const onGrown = (next: PartitionLayout) => (grow(next) ? address() : undefined);
+    };
     const opening = isOptional
       ? { openLater: openOwn }
-      : own === 0 && opened
+      : isOnly && opened
         ? { producer: opened }
         : { open };
     const { topicId } = layout;
-    return { ...writerOptions(server, flags), ...address(), ...opening, topicId, reopen, onGrown };
+    return { ...writerOptions(server, flags), ...address, ...opening, topicId, reopen };
   };
-  const writer = new TopicWriter({
+  const common = {
     clock: new SystemClock(),
-    layout,
     limits,
-    partition,
     optionsOf,
-    onFailed,
-    spread: isPartitioned ? spreadOf(found, inspected) : [0],
     isOneBatch: unchanged !== undefined,
+  };
+  const regrow = (next: PartitionLayout) => {
+    const placement = { layout: next, spread: spreadOf(next) };
+    const own = partitionAfterGrowth(flags, next);
+    if (own === "none") return undefined;
+    layout = next;
+    context.say(`Topic ${topic} has grown to ${next.partitionCount} partitions`);
+    return { ...common, ...placement, partition: own, ...partitionLossReport(topic, context) };
+  };
+  const first = {
+    ...common,
+    layout,
+    partition,
+    spread: isPartitioned ? spreadOf(found, inspected) : [0],
     ...(isPartitioned ? partitionLossReport(topic, context) : lossReport(server, context)),
-  });
+  };
+  const writer = new GrowingWriter(first, regrow, onFailed);
   const recordBytesMax = recordBytesMaxOf(inspected);
   // If no server can tell, what was known at the start decides.
   const refresh = () =>
@@ -224,6 +226,16 @@ function partitionOfAll(flags: TargetFlags, layout: PartitionLayout): number | u
       ? `the keys ${keys[0]?.name} and ${other.name} belong to partitions ${selected} and ${other.own}, and a condition applies to one partition`
       : `the key ${other.name} belongs to partition ${other.own}, not to partition ${partition}. Omit --partition`,
   );
+}
+
+/** As {@link partitionOfAll}, but "none" if no partition fits the flags any longer. The refusal of the append then ends the run. */
+function partitionAfterGrowth(flags: TargetFlags, layout: PartitionLayout) {
+  try {
+    return partitionOfAll(flags, layout);
+  } catch (thrown) {
+    if (thrown instanceof CommandError) return "none";
+    throw thrown;
+  }
 }
 
 /** Only the refusal of a producer for a whole topic says whether a consumer group needs small bulks to be spread (ADR 27). */

@@ -1,13 +1,19 @@
+import { fromBinary } from "@bufbuild/protobuf";
+import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { CommandError } from "../../base/command-errors.ts";
 import type { Clock } from "../../base/environment.ts";
 import { elementAt } from "../../base/errors.ts";
 import { partitionOfId, partitionOfKey } from "../../base/partitions.ts";
 import { KIB, MIB } from "../../base/units.ts";
 import { Wakeup } from "../../base/wakeup.ts";
+import { recordsOf } from "../../client-core/append/batch-limits.ts";
 import { nextTurn, TurnLength } from "../../client-core/append/partition-chooser.ts";
 import type { Failure } from "../../client-core/failure.ts";
 import type { PartitionLayout } from "../../client-core/partition-layout.ts";
-import { BatchEncoder, type RecordFrame } from "../../client-core/records.ts";
+import { BatchEncoder, type EncodedBatch, type RecordFrame } from "../../client-core/records.ts";
+import { contentsOf } from "../../client-core/wire.ts";
+import { PRODUCE_REQUEST_RECORDS_TAG, RECORD_KEY_TAG } from "../../gen/fields.ts";
+import { RecordOptionsSchema } from "../../gen/proglog/v1/log_service_pb.ts";
 import {
   PipelinedWriter,
   type PipelinedWriterOptions,
@@ -68,7 +74,7 @@ export interface TopicWriterOptions extends Placement {
   readonly onLost: (failure: Failure, partition: number) => void;
   /** Called when no partition has to retry any more. */
   readonly onResumed: () => void;
-  readonly onFailed: () => void;
+  readonly onFailed: (failure: Failure) => void;
 }
 
 /** What became of the unacknowledged records of a partition. They are numbered from 0, in the order of the input. */
@@ -112,7 +118,7 @@ interface PartitionQueue {
   readonly sent: {
     numbers: readonly number[];
     recordCount: number;
-    readonly byteCount: number;
+    readonly batch: EncodedBatch;
   }[];
   /** The records that have left `sent`. */
   acknowledgedCount: number;
@@ -122,7 +128,7 @@ interface PartitionQueue {
 export class TopicWriter {
   /** The records that were added. */
   recordCount = 0;
-  #options: TopicWriterOptions;
+  readonly #options: TopicWriterOptions;
   /** By partition. */
   readonly #queues: (PartitionQueue | undefined)[];
   /** The queues with gathered records, those that have waited longest first. */
@@ -152,10 +158,6 @@ export class TopicWriter {
     return this.#options.layout.partitionCount === 1;
   }
 
-  get acknowledgedCount(): number {
-    return this.summaries.reduce((sum, { records }) => sum + records, 0);
-  }
-
   /** What each partition that was given a record has acknowledged. */
   get summaries() {
     return this.#queues.flatMap((queue) =>
@@ -181,10 +183,21 @@ export class TopicWriter {
     await this.add(record);
   }
 
-  /** Applies the layout of a topic that has grown to later records. Those that were added keep their partitions. */
-  grow(placement: Placement): void {
-    if (this.#isPlain && this.#queues[0] !== undefined) numberRecords(this.#queues[0]);
-    this.#options = { ...this.#options, ...placement };
+  /**
+   * Takes the records that a finished writer for an earlier layout has not appended. They were in memory before, so they do not
+   * wait for room.
+   * @returns false, and sends nothing, if the partition of all records no longer has one of their keys
+   */
+  takeOver(old: TopicWriter): boolean {
+    const open = old.#queues.flatMap((queue) => (queue === undefined ? [] : takeOpen(queue)));
+    if (open.some(({ record }) => this.#otherPartitionOf(record.key) !== undefined)) return false;
+    for (const { record, number } of open.sort((one, other) => one.number - other.number)) {
+      const queue = this.#queueOf(this.#partitionOf(record));
+      this.recordCount = number;
+      while (!this.#gather(queue, record)) this.#send(queue);
+    }
+    this.recordCount = old.recordCount;
+    return true;
   }
 
   /** Called when the input has nothing more for now. What was added must not wait for more. */
@@ -224,14 +237,21 @@ export class TopicWriter {
 
   /** @throws {WrongPartitionError} if the key does not belong to the partition of all records */
   checkKey(key: Uint8Array): void {
-    const { layout, partition, isOneBatch } = this.#options;
-    if (this.#isPlain || partition === undefined || !layout.isByKey || key.length === 0) return;
-    const ofKey = partitionOfKey(key, layout.partitionCount);
-    if (ofKey === partition) return;
+    const ofKey = this.#otherPartitionOf(key);
+    if (ofKey === undefined) return;
+    const { partition, isOneBatch } = this.#options;
     const why = isOneBatch ? ", in which the condition applies" : "";
     throw new WrongPartitionError(
       `its key ${printKey(key)} belongs to partition ${ofKey}, not to partition ${partition}${why}`,
     );
+  }
+
+  /** The partition of a key, if all records must go to another one. */
+  #otherPartitionOf(key: Uint8Array): number | undefined {
+    const { layout, partition } = this.#options;
+    if (this.#isPlain || partition === undefined || !layout.isByKey || key.length === 0) return;
+    const ofKey = partitionOfKey(key, layout.partitionCount);
+    return ofKey === partition ? undefined : ofKey;
   }
 
   /** @throws {WrongPartitionError} */
@@ -285,7 +305,7 @@ export class TopicWriter {
     queue.sent.push({
       numbers: queue.gathered,
       recordCount: batch.recordCount,
-      byteCount: batch.bytes.length,
+      batch,
     });
     queue.gathered = [];
     this.#inFlightBytes += batch.bytes.length;
@@ -320,7 +340,7 @@ export class TopicWriter {
       onFailed: (error) => {
         this.#failed.set(queue, error);
         this.#release(queue, queue.sent);
-        onFailed();
+        onFailed(error.failure);
       },
     });
     const encoder = new BatchEncoder(batchLimitsOf(this.#options));
@@ -339,7 +359,7 @@ export class TopicWriter {
   }
 
   #release(queue: PartitionQueue, batches: PartitionQueue["sent"]): void {
-    for (const { byteCount } of batches) this.#inFlightBytes -= byteCount;
+    for (const { batch } of batches) this.#inFlightBytes -= batch.bytes.length;
     if (queue.sent.length === 0 || this.#failed.has(queue)) this.#busy.delete(queue);
     this.#room.wake();
   }
@@ -369,12 +389,28 @@ function takeAcknowledged(queue: PartitionQueue): PartitionQueue["sent"] {
   return queue.sent.splice(0, completeCount);
 }
 
-/** Fills in the numbers of the unacknowledged records of a partition that has been its topic's only one. */
-function numberRecords(queue: PartitionQueue): void {
-  let next = queue.writer.summary.records;
-  const take = (length: number) => Array.from({ length }, () => next++);
-  for (const batch of queue.sent) batch.numbers = take(batch.recordCount);
-  queue.gathered = take(queue.encoder.recordCount);
+/** The records of a queue that were not acknowledged, with their numbers. It empties the queue's encoder. */
+function takeOpen({ batch, gathered, sent, writer }: PartitionQueue) {
+  const last = batch.take();
+  const open = [...sent, { batch: last, numbers: gathered, recordCount: last.recordCount }];
+  const numbers = open.flatMap((one) => one.numbers);
+  return open
+    .flatMap((one) => inputRecordsOf(one.batch).slice(one.batch.recordCount - one.recordCount))
+    .map((record, at) => ({ record, number: numbers[at] ?? writer.summary.records + at }));
+}
+
+function inputRecordsOf(batch: EncodedBatch): InputRecord[] {
+  return recordsOf(batch).map(({ field, options }) => {
+    const before = elementAt(contentsOf(field, PRODUCE_REQUEST_RECORDS_TAG), 0);
+    return {
+      frame: { before, after: EMPTY_BYTES },
+      key: contentsOf(before, RECORD_KEY_TAG).at(-1) ?? EMPTY_BYTES,
+      bytes: EMPTY_BYTES,
+      start: 0,
+      end: 0,
+      options: options && fromBinary(RecordOptionsSchema, options),
+    };
+  });
 }
 
 function outcomeOf(

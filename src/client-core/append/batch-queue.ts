@@ -169,9 +169,10 @@ export class BatchQueue<Batch extends { readonly bytes: Uint8Array }> {
     return { refused, unknown, missing: sent.filter((batch) => !unknown.includes(batch)) };
   }
 
-  /** A server that refuses the oldest batch of a stream may still append those behind it. */
+  /** A server that refuses the oldest batch of a stream may still append those behind it, unless the topic has grown. */
   #markBehind(failure: AppendFailure): void {
-    if (isRefusal(failure)) this.producer.markUnknown(1, this.#sentCount);
+    if (isRefusal(failure) && !("grownFrom" in failure.metadata))
+      this.producer.markUnknown(1, this.#sentCount);
   }
 
   #resetRetries(): void {
@@ -184,7 +185,7 @@ export class BatchQueue<Batch extends { readonly bytes: Uint8Array }> {
  * True if a topic that has grown has found that no attempt has appended the oldest batch. None can have appended a later batch
  * either, whose sequence number is higher.
  */
-export function isNeverStored({ metadata, mayBeDone }: AppendFailure): boolean {
+function isNeverStored({ metadata, mayBeDone }: AppendFailure): boolean {
   return metadata["stored"] === "no" && !mayBeDone;
 }
 

@@ -4,7 +4,7 @@ import { ByteWriter } from "../../base/bytes.ts";
 import { type Cursor, earlierIdOf, formatCursor, parseCursor } from "../../base/cursor.ts";
 import { partitionName, partitionWithId } from "../../base/partitions.ts";
 import { layoutOf } from "../../client-core/partition-layout.ts";
-import { type ReadOptions, read } from "../../client-core/reader.ts";
+import { encodeSelection, type ReadOptions, read } from "../../client-core/reader.ts";
 import {
   CONSUME_REQUEST_CURSOR_NUMBER,
   CONSUME_REQUEST_MAX_RECORDS_TAG,
@@ -58,8 +58,14 @@ export async function checkCursor(
  * A topic that had one partition shares its first ID with partition 0. A cursor of that partition must not be extended if it
  * lies beyond the split, which a child can tell.
  */
-export async function checkBeforeSplit(log: Session, { topic, signal }: Reading, cursor: Cursor) {
+export async function checkBeforeSplit(
+  log: Session,
+  { selection, signal, topic }: Reading,
+  cursor: Cursor,
+) {
   const request = new ByteWriter().u8(CONSUME_REQUEST_TOPIC_TAG).text(partitionName(topic, 1));
+  // The caller may be allowed to read only these keys.
+  if (selection) encodeSelection(request, selection);
   request.varint(CONSUME_REQUEST_CURSOR_NUMBER * 8 + 2).text(formatCursor(cursor));
   const body = request.u8(CONSUME_REQUEST_MAX_RECORDS_TAG).varint(1).finish();
   await retrier(log, signal)(() => log.calls.call("LogService/Consume", body, signal));
