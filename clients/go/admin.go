@@ -41,6 +41,34 @@ type PartitionStatus struct {
 	Leader string
 	// KeyErasure is nil until a tombstone erases a key of the partition, unless [TopicSettings.EraseDeletedKeys] is true.
 	KeyErasure *KeyErasure
+	// Split is nil unless the partition's last split is unfinished.
+	Split *SplitProgress
+}
+
+// SplitProgress tells what remains to be done for the split of a partition, which serves requests meanwhile.
+type SplitProgress struct {
+	// Pruning is true while the partition drops the jobs of other partitions. Deliveries wait for this.
+	Pruning bool
+	// AwaitedOutcomes counts the jobs and transactions that were running at the split, and whose outcomes have not
+	// reached all partitions.
+	AwaitedOutcomes int
+	// PendingBytes is the size of the files that all replicas have yet to rewrite. It is nil if one has not reported it.
+	PendingBytes *int64
+}
+
+func splitProgress(s *pb.SplitStatus) *SplitProgress {
+	if s == nil {
+		return nil
+	}
+	progress := &SplitProgress{s.Pruning, int(s.AwaitedOutcomes), new(int64)}
+	for _, replica := range s.Replicas {
+		if replica.PendingBytes == nil {
+			progress.PendingBytes = nil
+			break
+		}
+		*progress.PendingBytes += int64(*replica.PendingBytes)
+	}
+	return progress
 }
 
 // GroupInfo describes a consumer group. Its numbers are sums over all partitions.
@@ -144,7 +172,7 @@ func (t *Topic) Info(ctx context.Context) (TopicInfo, error) {
 		if s := one.Status; s != nil {
 			partition.Status = &PartitionStatus{
 				int64(s.FirstOffset), int64(s.NextOffset), int64(s.DiskBytes), s.Leader.GetServerId(),
-				keyErasure(s.KeyErasure),
+				keyErasure(s.KeyErasure), splitProgress(s.Split),
 			}
 		}
 		info.Partitions = append(info.Partitions, partition)
@@ -165,9 +193,10 @@ func (t *Topic) Update(ctx context.Context, settings TopicSettings, reset ...str
 	return topicInfo(response.Topic), nil
 }
 
-// AddPartitions raises the number of partitions to total, unless the topic has that many. partitioning must be
-// [PartitionByClient] if the topic has one partition, and may otherwise be 0. A topic that is partitioned by key cannot
-// grow. Later records of a key may go to another partition than its earlier ones.
+// AddPartitions raises the number of partitions to total, unless the topic has that many. A topic that is partitioned
+// by key, or has one partition, is split, so total must be a multiple of the present number. In a topic that is
+// partitioned by client, later records of a key may go to another partition than its earlier ones. Pass 0 as
+// partitioning, unless a topic with one partition is to get [PartitionByClient].
 func (t *Topic) AddPartitions(ctx context.Context, total int, partitioning Partitioning) error {
 	if total < 1 || total > partitionsMax {
 		return invalid("cannot use %d as the number of partitions: expected 1 to %d", total, partitionsMax)

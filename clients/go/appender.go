@@ -361,6 +361,13 @@ func (a *appender) checkKeys(e *entry) *Error {
 		return nil
 	}
 	isPlaced := e.conditional != nil && e.conditional.isPlaced
+	if isPlaced && slices.ContainsFunc(e.conditional.unchangedKeys, func(key []byte) bool {
+		own := partitionOf(key, "", a.layout.count)
+		return own != anyPartition && own != e.partition
+	}) {
+		return refusal(ReasonWrongPartition, map[string]string{"topic": a.topic},
+			"cannot append to topic %q: a split has moved the keys since they were read", a.topic)
+	}
 	for record := range e.records {
 		key := record.key()
 		own := partitionOf(key, record.options.GetId(), a.layout.count)

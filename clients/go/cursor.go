@@ -106,10 +106,15 @@ func (c *cursor) String() string {
 	return string(strconv.AppendUint(text, c.topicID, 36))
 }
 
-// extended returns the cursor for a topic that has grown to this layout.
+// extended returns the cursor for a topic that has grown to this layout. After a split, a child continues at the
+// position of its parent. Otherwise the new partitions have not been read.
 func (c *cursor) extended(to *layout) *cursor {
 	next := &cursor{topicID: to.topicID, positions: make([]position, to.count)}
-	copy(next.positions, c.positions)
+	for at := range next.positions {
+		if to.isByKey || at < len(c.positions) {
+			next.positions[at] = c.positions[at%len(c.positions)]
+		}
+	}
 	if slices.ContainsFunc(c.positions, func(p position) bool { return !p.isSet }) {
 		next.timeUs, next.includesOpen = c.timeUs, c.includesOpen
 	}

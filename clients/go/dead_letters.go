@@ -4,6 +4,8 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"example.com/proglog/internal/pb"
@@ -48,7 +50,7 @@ func (g *Group) deadLetters(ctx context.Context, hasRecords bool) iter.Seq2[Dead
 func deadLetterInfo(r *pb.AsideRecord) DeadLetterInfo {
 	info := DeadLetterInfo{
 		Partition: int(r.GetPartition()), Offset: int64(r.Offset), Attempts: int(r.Attempts), Reason: r.Reason,
-		Member: r.Member, Record: listedRecord(r.Record, r.GetPartition()),
+		Member: r.Member, Record: listedRecord(r.Record, r.GetPartition(), r.Identity),
 	}
 	if r.FailTimeUnixUs != nil {
 		info.Failed = time.UnixMicro(*r.FailTimeUnixUs)
@@ -56,11 +58,16 @@ func deadLetterInfo(r *pb.AsideRecord) DeadLetterInfo {
 	return info
 }
 
-func listedRecord(record *pb.ConsumedRecord, partition uint32) *StoredRecord {
+func listedRecord(record *pb.ConsumedRecord, partition uint32, identity string) *StoredRecord {
 	if record == nil {
 		return nil
 	}
-	return decodeRecord(record, int(partition))
+	decoded := decodeRecord(record, int(partition))
+	first, _, _ := strings.Cut(identity, "-")
+	if origin, err := strconv.Atoi(first); err == nil && origin != decoded.Partition {
+		decoded.originalPartition = &origin
+	}
+	return decoded
 }
 
 // RetryDeadLetters delivers these dead letters again, from attempt 1, and returns how many of them were still dead

@@ -46,15 +46,18 @@ func (a Appended) JobID() JobID {
 
 // JobID identifies the record as a job.
 func (r *StoredRecord) JobID() JobID {
+	partition := *cmp.Or(r.originalPartition, &r.Partition)
 	// A record that a program has built may lack its OriginalOffset.
 	if r.NotBefore.IsZero() {
-		return newJobID(r.Partition, r.Offset, r.Time)
+		return newJobID(partition, r.Offset, r.Time)
 	}
-	return newJobID(r.Partition, r.OriginalOffset, cmp.Or(r.originalTime, r.Time))
+	return newJobID(partition, r.OriginalOffset, cmp.Or(r.originalTime, r.Time))
 }
 
 // JobID identifies the delayed job.
-func (d DelayedInfo) JobID() JobID { return newJobID(d.Partition, d.Offset, time.Time{}) }
+func (d DelayedInfo) JobID() JobID {
+	return DeadLetterInfo{Partition: d.Partition, Offset: d.Offset, Record: d.Record}.JobID()
+}
 
 // JobID identifies the failed job.
 func (d DeadLetterInfo) JobID() JobID {
@@ -224,17 +227,7 @@ func (j *JobHandle) send(ctx context.Context, retries *retrier, c *call, topic *
 	if err != nil {
 		return JobStatus{}, err
 	}
-	job := c.response.(interface{ GetJob() *pb.Job }).GetJob()
-	if job.BlockingOffset != nil && c.wait == 0 {
-		// That is the offset of its delivery, which differs if the blocking job was delayed.
-		var blocking pb.GetJobResponse
-		request := &pb.GetJobRequest{Topic: *topic, Group: j.group, Offset: job.BlockingOffset}
-		if err := retries.do(ctx, newCall("GroupService/GetJob", request, &blocking)); err != nil {
-			return JobStatus{}, err
-		}
-		job.BlockingOffset = cmp.Or(blocking.Job.OriginalOffset, job.BlockingOffset)
-	}
-	return jobStatus(job), nil
+	return jobStatus(c.response.(interface{ GetJob() *pb.Job }).GetJob()), nil
 }
 
 func jobStatus(job *pb.Job) JobStatus {
@@ -244,7 +237,8 @@ func jobStatus(job *pb.Job) JobStatus {
 	status := JobStatus{
 		State: JobState(word(job.State, "JOB_STATE_")), Ended: job.Ended, Attempts: int(job.Attempts),
 		Reason: job.Reason, Failed: optionalTime(job.FailTimeUnixUs), Member: job.Member,
-		Due: optionalTime(job.DueTimeUnixUs), BlockedBy: optionalJobID(job.GetPartition(), job.BlockingOffset),
+		Due:       optionalTime(job.DueTimeUnixUs),
+		BlockedBy: cmp.Or(JobID(job.BlockingJob), optionalJobID(job.GetPartition(), job.BlockingOffset)),
 	}
 	if status.State == JobUnknown {
 		status.UnknownCause = word(job.UnknownCause, "UNKNOWN_CAUSE_")

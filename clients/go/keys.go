@@ -142,8 +142,13 @@ func (t *Topic) Transact(
 			return nil, decideErr
 		}
 		results, err := t.appendIfUnchanged(ctx, records, owned, found.snapshots[0].keyState)
-		if err == nil || !err.Reason.isFailedCondition() {
-			return results, err.orNil()
+		if err == nil {
+			return results, nil
+		}
+		isMisplaced := err.Reason == ReasonWrongPartition || err.Reason == ReasonPartitionRequired
+		hasMoved := isMisplaced && !err.MayBeDone && t.partition == anyPartition
+		if !hasMoved && !err.Reason.isFailedCondition() {
+			return nil, err
 		}
 		if err := conflicts.note(err, t.client.timeout); err != nil {
 			return nil, err

@@ -62,6 +62,18 @@ type lease struct {
 	isTotal bool
 	// source begins the idempotency keys of the records.
 	source string
+	// inherited tells where the records from before a split were appended.
+	inherited []*pb.InheritedOffsets
+}
+
+// originOf returns nil if the record at this offset was appended to the partition that has delivered it.
+func (l *lease) originOf(offset int64) *pb.InheritedOffsets {
+	for _, origin := range l.inherited {
+		if uint64(offset) < origin.EndOffset {
+			return origin
+		}
+	}
+	return nil
 }
 
 // receivePermitted is receive for a caller that has taken count permits. They pass to the lease, or are given back.
@@ -136,6 +148,7 @@ func (m *member) receiveOnce(count int, wait time.Duration) (*lease, *Error) {
 		maxAttempts: int(response.GetMaxAttempts()), isTotal: response.FencingScope != "",
 		source: cmp.Or(response.OriginalName, m.topic), topicID: response.TopicId, progress: make(chan struct{}, 1),
 		decodeGrace: response.DecodeGrace.AsDuration(), asideBlocksKey: response.AsideBlocksKey,
+		inherited: response.Inherited,
 	}
 	l.addCanceled(response.CanceledOffsets)
 	return l, nil

@@ -1,6 +1,7 @@
 package proglog
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -108,7 +109,10 @@ func (m *member) deliveries(l *lease, received []*pb.ReceivedRecord, tx *Tx) []D
 	deliveries := make([]Delivery, len(received))
 	for at, one := range received {
 		record := decodeRecord(one.Record, m.partition)
-		record.source, record.hasTotalOrder = l.source, l.isTotal
+		record.source, record.hasTotalOrder = cmp.Or(l.originOf(record.Offset).GetOriginalName(), l.source), l.isTotal
+		if origin := l.originOf(record.OriginalOffset); origin != nil {
+			record.originalPartition = new(int(origin.Partition))
+		}
 		deliveries[at] = Delivery{
 			StoredRecord: record, Attempt: int(one.Attempt), MaxAttempts: l.maxAttempts,
 			Topic: m.worker.topic.name, Group: m.worker.name, Tx: tx,

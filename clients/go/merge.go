@@ -30,6 +30,8 @@ type feed struct {
 	partition, slot int
 	// shareBytes is its part of pagesBytes.
 	shareBytes int
+	// isAlone is true if the cursor has the partition's own ID. If a key has selected it, a split can change both.
+	isAlone bool
 
 	// These belong to the feed's goroutine.
 	retrier *retrier
@@ -61,6 +63,8 @@ type page struct {
 	records                              []*pb.ConsumedRecord
 	resumeOffset, cleanOffset, endOffset uint64
 	isBehind, isLast                     bool
+	topicID                              uint64
+	partition                            int
 	err                                  *Error
 }
 
@@ -144,6 +148,10 @@ func (f *feed) run(ctx context.Context, follows bool, pages chan<- page) {
 			cleanOffset: cmp.Or(response.CleanOffset, f.request.CleanOffset),
 			isBehind:    response.ResumeOffset < response.HighWatermark,
 		}
+		if f.isAlone {
+			p.topicID, p.partition = response.TopicId, int(response.GetPartition())
+			f.request.TopicId = response.TopicId
+		}
 		if f.end != nil {
 			isPastEnd := func(record *pb.ConsumedRecord) bool { return record.Offset >= *f.end }
 			p.records = slices.DeleteFunc(p.records, isPastEnd)
@@ -166,8 +174,19 @@ func (f *feed) run(ctx context.Context, follows bool, pages chan<- page) {
 }
 
 // isNeeded reports whether a feed may have an earlier record of a key that another one has. A tail that has caught up
-// needs none, because a key then moves only when the topic grows.
-func (r *reading) isNeeded(f *feed) bool { return r.isByClient && !(r.follows && f.isCurrent) }
+// needs none, because a key then moves only when the topic grows. After a split, a parent must not pass the records
+// that a child has yet to deliver, or the cursor would seem to cover their appends.
+func (r *reading) isNeeded(f *feed) bool {
+	return (r.isByClient || r.hasGrown) && !(r.follows && f.isCurrent)
+}
+
+// followKey notes the partition of a feed's first page, which is another one after a split has moved the read's key.
+func (r *reading) followKey(f *feed) {
+	if p := &f.pages[0]; p.topicID != 0 && p.topicID != r.mark.base.topicID {
+		r.mark = cursorMark{base: r.mark.cursor()}
+		r.mark.base.topicID, f.partition = p.topicID, p.partition
+	}
+}
 
 // merge yields the records of all feeds by append time. It waits for a page that is on its way. For a partition that
 // fails or is slow, it waits only if the order of a key depends on that.
@@ -203,7 +222,7 @@ func (r *reading) merge(ctx context.Context, yield func(*StoredRecord) bool) *Er
 	}
 	// advance drops the finished pages of a feed, and files it as ready or awaited.
 	advance := func(f *feed) *Error {
-		for len(f.pages[0].records) == 0 {
+		for r.followKey(f); len(f.pages[0].records) == 0; r.followKey(f) {
 			p := f.pages[0]
 			if p.err != nil {
 				if ctx.Err() == nil && len(r.mark.base.positions) > 1 {

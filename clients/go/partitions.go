@@ -64,7 +64,10 @@ func layoutOf(err *Error) *layout {
 }
 
 // hasGrown reports whether a request was refused because partitions have been added since its topic had that ID.
-func hasGrown(err *Error) bool { return layoutOf(err) != nil && err.Metadata["grownFrom"] != "" }
+// A read reports a split under a name of its own.
+func hasGrown(err *Error) bool {
+	return layoutOf(err) != nil && (err.Metadata["grownFrom"] != "" || err.Metadata["splitFrom"] != "")
+}
 
 // required is the error of a call that needs [Topic.Partition]. what continues "cannot".
 func (l *layout) required(topic, what string) *Error {

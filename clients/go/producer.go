@@ -161,8 +161,9 @@ func (p *producer) deliver(b *batch, givesUp func(*Error) bool) (*pb.ProduceResp
 		p.isOpen = false
 	}
 	// The server recognizes a retry before it checks conditions, so a failed condition proves that no attempt
-	// succeeded.
-	return nil, err.withOutcome(b.mayBeAppended && !err.Reason.isFailedCondition())
+	// succeeded. A topic that has grown says so explicitly.
+	isNeverStored := err.Reason.isFailedCondition() || err.Metadata["stored"] == "no"
+	return nil, err.withOutcome(b.mayBeAppended && !isNeverStored)
 }
 
 // reopening calls send again in a new epoch for as long as the topic does not know the producer, until the batch's

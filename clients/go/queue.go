@@ -255,7 +255,9 @@ func (q *partitionQueue) refuse(b *batch, later []*batch, err *Error) {
 		failed = b.entries
 	case b.isGivenUp:
 		again = b.entries
-	case err.Reason.outdatesLayout() && !(isTransact && err.Reason == ReasonTopicReplaced):
+	// Transact sends the partition's own ID, so only its keys reveal a split.
+	case err.Reason.outdatesLayout() && !(isTransact && err.Reason == ReasonTopicReplaced),
+		isTransact && err.Reason == ReasonWrongPartition && err.Metadata["partitionCount"] != strconv.Itoa(q.layout.count):
 		if again = b.entries; a.layout == q.layout {
 			a.layout = nil
 		}

@@ -184,6 +184,8 @@ type reading struct {
 	end *Position
 	// isByClient is true if a key may have records in several partitions.
 	isByClient bool
+	// hasGrown is true once the read has continued in a topic with more partitions.
+	hasGrown bool
 	// onPause is called before the read waits, and returns false to stop it. isSettled is true if no page is expected soon.
 	onPause func(isSettled bool) bool
 
@@ -240,6 +242,9 @@ func (r *reading) selectKeys(key []byte, isPrefix bool) *Error {
 func (r *reading) run(ctx context.Context, yield func(*StoredRecord) bool) *Error {
 	for {
 		err := r.start(ctx)
+		if c := r.from.cursor; hasGrown(err) && layoutOf(err).isByKey && c != nil && len(c.positions) == 1 {
+			err = cmp.Or(r.checkBeforeSplit(ctx, c), err)
+		}
 		if err == nil && len(r.feeds) > 1 && r.end != nil && r.end.offset != nil {
 			l := &layout{topicID: r.mark.base.topicID, count: len(r.feeds), isByKey: !r.isByClient}
 			return l.required(r.name, "read until an offset")
@@ -254,8 +259,17 @@ func (r *reading) run(ctx context.Context, yield func(*StoredRecord) bool) *Erro
 		if r.from.cursor != nil {
 			r.from.cursor = r.from.cursor.extended(layoutOf(err))
 		}
-		r.feeds, r.mark = nil, cursorMark{}
+		r.feeds, r.mark, r.hasGrown = nil, cursorMark{}, true
 	}
+}
+
+// checkBeforeSplit asks a child whether a cursor lies before the split. A topic that had one partition shares its first
+// ID with partition 0, whose later cursors must not be extended.
+func (r *reading) checkBeforeSplit(ctx context.Context, c *cursor) *Error {
+	probe := &feed{retrier: r.client.retrier(r.follows), request: r.newRequest(partitionName(r.name, 1), FromStart())}
+	probe.request.Cursor, probe.request.MaxRecords = c.String(), 1
+	_, err := probe.consume(ctx)
+	return err
 }
 
 func (r *reading) newRequest(name string, from Position) *pb.ConsumeRequest {
@@ -298,7 +312,7 @@ func (r *reading) start(ctx context.Context) *Error {
 	if c != nil && len(c.positions) > 1 {
 		return r.startAtCursor(ctx, c)
 	}
-	f := &feed{retrier: r.client.retrier(r.follows), shareBytes: pagesBytes}
+	f := &feed{retrier: r.client.retrier(r.follows), shareBytes: pagesBytes, isAlone: true}
 	err := r.inChosenPartition(func(name string) (err *Error) {
 		if f.request = r.newRequest(name, r.from); c != nil {
 			f.request = r.resume(name, c, 0)
@@ -355,9 +369,8 @@ func (r *reading) startAtCursor(ctx context.Context, c *cursor) *Error {
 		r.isByClient = !found.isByKey
 	case err != nil:
 		return err
-	// The key has selected a partition. The IDs of a topic's partitions follow its own.
-	case response.Partition == nil || int(*response.Partition) >= len(c.positions) ||
-		response.TopicId != c.topicID+1+uint64(*response.Partition):
+	// The key has selected a partition, whose own ID cannot be that of the cursor.
+	case response.Partition == nil || int(*response.Partition) >= len(c.positions) || response.TopicId == c.topicID:
 		return r.replaced()
 	case only == anyPartition:
 		only = int(*response.Partition)

@@ -129,6 +129,9 @@ type StoredRecord struct {
 	// originalTime is the time that the append of a delayed record returned, if a consumer group has received it.
 	originalTime time.Time
 
+	// originalPartition is the partition of the append, if a consumer group has received the record after a split.
+	originalPartition *int
+
 	mark cursorMark
 	// source is the name of the partition, or of the only one's topic, if a consumer group has delivered the record.
 	source string

@@ -32,7 +32,7 @@ func (t *Topic) Delayed(ctx context.Context) iter.Seq2[DelayedInfo, error] {
 	convert := func(r *pb.DelayedRecord) DelayedInfo {
 		return DelayedInfo{
 			Partition: int(r.GetPartition()), Offset: int64(r.Offset), Due: time.UnixMicro(r.DueTimeUnixUs),
-			Record: listedRecord(r.Record, r.GetPartition()),
+			Record: listedRecord(r.Record, r.GetPartition(), r.Identity),
 		}
 	}
 	return pagesOf(convert, func(token string) ([]*pb.DelayedRecord, string, *Error) {

@@ -55,6 +55,11 @@ export interface FeedOptions
    * when the topic grows, which begins new feeds.
    */
   readonly isByKey: boolean;
+  /**
+   * The read continues after a split, and waits in the same way. A parent's position would otherwise pass records that a child
+   * has yet to deliver, and the cursor would seem to cover their appends.
+   */
+  readonly isAfterSplit?: boolean | undefined;
   /** Without `follows`: each partition ends before the first record for which this is true. */
   readonly isPastEnd?: ((record: ConsumedRecord) => boolean) | undefined;
   /** Without `follows`: how often in a row a partition is retried, within 30 seconds. Default 0. */
@@ -422,8 +427,8 @@ export class PartitionFeeds {
   }
 
   #isNeeded(feed: Feed): boolean {
-    const { follows, isByKey } = this.#options;
-    if (isByKey || feed.pages.length > 0 || feed.isDone) return false;
+    const { follows, isAfterSplit, isByKey } = this.#options;
+    if ((isByKey && !isAfterSplit) || feed.pages.length > 0 || feed.isDone) return false;
     return !follows || (this.catchingUp.has(feed) && !feed.isTail && !this.#isNewestFirst);
   }
 

@@ -102,7 +102,8 @@ export class PartitionedReader {
         const cursor = afterGrowth(this.#tracker.cursor, metadata);
         if (!cursor || !metadata) throw thrown;
         this.#tracker = new CursorTracker(cursor);
-        this.#options = { ...this.#options, ...layoutOf(metadata) };
+        const layout = layoutOf(metadata);
+        this.#options = { ...this.#options, ...layout, isAfterSplit: layout.isByKey };
       }
     }
   }

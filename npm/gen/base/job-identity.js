@@ -11,7 +11,11 @@ export const RELAY_PRODUCER_PREFIX = "proglog-relay-";
  * @param headers those of the job's record. A delayed job is delivered as a copy, whose header has that offset
  */
 export function printJobId(partition, offset, headers = []) {
+    return `${partition ?? 0}-${originalOffsetOf(offset, headers)}`;
+}
+/** The offset that the append of a record returned. */
+export function originalOffsetOf(offset, headers = []) {
     const header = headers.findLast(({ name }) => name === "proglog-original-offset");
     const original = header ? new TextDecoder().decode(header.value) : "";
-    return `${partition ?? 0}-${/^\d{1,16}$/.test(original) ? original : offset}`;
+    return /^\d{1,16}$/.test(original) ? BigInt(original) : offset;
 }

@@ -359,8 +359,8 @@ export class PartitionFeeds {
         this.#enqueue(feed);
     }
     #isNeeded(feed) {
-        const { follows, isByKey } = this.#options;
-        if (isByKey || feed.pages.length > 0 || feed.isDone)
+        const { follows, isAfterSplit, isByKey } = this.#options;
+        if ((isByKey && !isAfterSplit) || feed.pages.length > 0 || feed.isDone)
             return false;
         return !follows || (this.catchingUp.has(feed) && !feed.isTail && !this.#isNewestFirst);
     }

@@ -65,7 +65,8 @@ export class PartitionedReader {
                 if (!cursor || !metadata)
                     throw thrown;
                 this.#tracker = new CursorTracker(cursor);
-                this.#options = { ...this.#options, ...layoutOf(metadata) };
+                const layout = layoutOf(metadata);
+                this.#options = { ...this.#options, ...layout, isAfterSplit: layout.isByKey };
             }
         }
     }

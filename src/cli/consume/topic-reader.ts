@@ -119,8 +119,7 @@ async function layoutAfter(
   const selected = { key: selection.key, keyIsPrefix: selection.isPrefix === true, maxRecords: 1 };
   try {
     await log.consume({ topic, topicId: BigInt(cursor.topicId), onePartition: true, ...selected });
-    // The read of a key is accepted with any earlier ID.
-    return layout;
+    return undefined;
   } catch (thrown) {
     const { isRetryable, metadata } = failureOf(thrown);
     if (isRetryable) throw thrown;

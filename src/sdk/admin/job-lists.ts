@@ -1,17 +1,19 @@
 /** Lists dead letters and waiting jobs. These calls use the binary encoding, so that their records are decoded like all others. */
 import { ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
-import { contentsOf, FieldCursor, numberIn } from "../../client-core/wire.ts";
+import { contentsOf, FieldCursor, numberIn, textIn } from "../../client-core/wire.ts";
 import {
   ASIDE_RECORD_ATTEMPTS_TAG,
   ASIDE_RECORD_DUE_TIME_UNIX_US_TAG,
   ASIDE_RECORD_FAIL_TIME_UNIX_US_TAG,
+  ASIDE_RECORD_IDENTITY_TAG,
   ASIDE_RECORD_MEMBER_TAG,
   ASIDE_RECORD_OFFSET_TAG,
   ASIDE_RECORD_PARTITION_TAG,
   ASIDE_RECORD_REASON_TAG,
   ASIDE_RECORD_RECORD_TAG,
   DELAYED_RECORD_DUE_TIME_UNIX_US_TAG,
+  DELAYED_RECORD_IDENTITY_TAG,
   LIST_ASIDE_REQUEST_GROUP_TAG,
   LIST_ASIDE_REQUEST_INCLUDE_PARTITIONS_TAG,
   LIST_ASIDE_REQUEST_INCLUDE_RECORDS_TAG,
@@ -52,13 +54,12 @@ export async function listJobs(
 }
 
 export function decodeLetter(message: Uint8Array): DeadLetter {
-  const textIn = (tag: number) => new TextDecoder().decode(contentsOf(message, tag)[0]);
   const failTime = timeIn(message, ASIDE_RECORD_FAIL_TIME_UNIX_US_TAG);
-  const member = textIn(ASIDE_RECORD_MEMBER_TAG);
+  const member = textIn(message, ASIDE_RECORD_MEMBER_TAG);
   return {
-    ...decodeRecord(message),
+    ...decodeRecord(message, ASIDE_RECORD_IDENTITY_TAG),
     attempts: numberIn(message, ASIDE_RECORD_ATTEMPTS_TAG),
-    reason: textIn(ASIDE_RECORD_REASON_TAG),
+    reason: textIn(message, ASIDE_RECORD_REASON_TAG),
     ...(failTime.getTime() > 0 && { failTime }),
     ...(member !== "" && { member }),
   };
@@ -70,7 +71,7 @@ export function decodeRetrying(message: Uint8Array): RetryingJob {
 
 export function decodeDelayed(message: Uint8Array): DelayedJob {
   return {
-    ...decodeRecord(message),
+    ...decodeRecord(message, DELAYED_RECORD_IDENTITY_TAG),
     dueTime: timeIn(message, DELAYED_RECORD_DUE_TIME_UNIX_US_TAG),
   };
 }
@@ -79,7 +80,7 @@ function timeIn(message: Uint8Array, tag: number): Date {
   return new Date(Math.ceil(numberIn(message, tag) / 1_000));
 }
 
-function decodeRecord(message: Uint8Array) {
+function decodeRecord(message: Uint8Array, identityTag: number) {
   const field = new FieldCursor();
   field.reset(message);
   let partition: number | undefined;
@@ -90,6 +91,8 @@ function decodeRecord(message: Uint8Array) {
     consumed.decode(bytes, 0, bytes.length);
     return new Received(consumed, partition);
   });
+  const origin = Number.parseInt(textIn(message, identityTag), 10);
+  if (record && origin < (partition ?? 0)) record.originalPartition = origin;
   return {
     offset: numberIn(message, ASIDE_RECORD_OFFSET_TAG),
     ...(partition !== undefined && { partition }),

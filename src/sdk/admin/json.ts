@@ -27,6 +27,7 @@ import type {
   LogStatus,
   NewToken,
   Reported,
+  SplitProgress,
   TokenInfo,
   TopicDetails,
   TopicInfo,
@@ -240,6 +241,7 @@ export function decodeTopicDetails({ topic, status, partitions = [] }: Json): To
 function decodeStatus(status: unknown): LogStatus {
   const { firstOffset, nextOffset, diskBytes, lastAppendTimeUnixUs, deduplication, keyErasure } =
     status as Json;
+  const { split } = status as Json;
   const { shortenedWindow } = (deduplication ?? {}) as Json;
   return {
     firstOffset: countOf(firstOffset),
@@ -249,6 +251,18 @@ function decodeStatus(status: unknown): LogStatus {
     shortenedDeduplicationWindow:
       shortenedWindow === undefined ? undefined : decodeDuration(shortenedWindow),
     ...(keyErasure !== undefined && { keyErasure: decodeErasure(keyErasure as Json) }),
+    ...(split !== undefined && { split: decodeSplit(split as Json) }),
+  };
+}
+
+function decodeSplit({ pruning, awaitedOutcomes, replicas = [] }: Json): SplitProgress {
+  const sizes = (replicas as Json[]).map(({ pendingBytes }) => pendingBytes);
+  return {
+    isPruning: pruning === true,
+    awaitedOutcomes: countOf(awaitedOutcomes),
+    pendingBytes: sizes.includes(undefined)
+      ? undefined
+      : sizes.reduce<number>((sum, size) => sum + countOf(size), 0),
   };
 }
 

@@ -117,25 +117,11 @@ export function reschedule(call: TopicCall<RescheduleOptions>, group: string, jo
 }
 
 async function send(
-  call: TopicCall<JobOptions>,
+  { log, sender, signal }: TopicCall<JobOptions>,
   method: string,
   job: JobRef,
   fields: Json,
 ): Promise<JobStatus> {
-  const status = decodeStatus(await request(call, method, job, fields));
-  if (status.blockedBy === undefined || "wait" in fields) return status;
-  // The server names the blocking job by the offset of its delivery, which differs if it was delayed.
-  const blocking = await request(call, "GetJob", status.blockedBy, { group: fields["group"] });
-  const offset = countOf(blocking["originalOffset"] ?? blocking["offset"]);
-  return { ...status, blockedBy: jobId({ partition: countOf(blocking["partition"]), offset }) };
-}
-
-async function request(
-  { log, sender, signal }: TopicCall<JobOptions>,
-  method: string,
-  job: JobRef,
-  fields: object,
-): Promise<Json> {
   const { partition, offset, timeUs } = placeOf(job);
   const { name } = sender.topic;
   const body = { ...fields, offset: `${offset}`, appendTimeUnixUs: `${timeUs}` };
@@ -148,7 +134,7 @@ async function request(
       return ask(partitionName(name, 0));
     },
   );
-  return response["job"] as Json;
+  return decodeStatus(response["job"] as Json);
 }
 
 function decodeStatus(job: Json): JobStatus {
@@ -164,7 +150,8 @@ function decodeStatus(job: Json): JobStatus {
     failTime: timeOfUs(job["failTimeUnixUs"]),
     member: (job["member"] as string) || undefined,
     dueTime: timeOfUs(job["dueTimeUnixUs"]),
-    blockedBy: "blockingOffset" in job ? jobId(blocking) : undefined,
+    blockedBy:
+      "blockingOffset" in job ? (job["blockingJob"] as string) || jobId(blocking) : undefined,
     unknownCause: state === "unknown" ? wordOf("unknownCause", "UNKNOWN_CAUSE_") : undefined,
   };
 }

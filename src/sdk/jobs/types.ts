@@ -11,7 +11,12 @@ export type JobRef =
       readonly partition?: number | undefined;
       readonly originalOffset?: number | undefined;
       readonly originalPartition?: number | undefined;
-      readonly record?: { readonly originalOffset?: number | undefined } | undefined;
+      readonly record?:
+        | {
+            readonly originalOffset?: number | undefined;
+            readonly originalPartition?: number | undefined;
+          }
+        | undefined;
       readonly time?: Date | undefined;
       readonly isDuplicate?: boolean | undefined;
     };

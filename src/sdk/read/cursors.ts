@@ -20,7 +20,10 @@ import { retrier } from "./retrier.ts";
 const SHOWN_CHARACTERS_MAX = 40;
 
 /** A read without its start. */
-export type Reading = Omit<ReadOptions, "start"> & { readonly until?: Until | undefined };
+export type Reading = Omit<ReadOptions, "start"> & {
+  readonly until?: Until | undefined;
+  readonly isAfterSplit?: boolean;
+};
 
 /** @param option its name @throws {TypeError} */
 export function toCursor(text: string, option: string): Cursor {
@@ -40,7 +43,8 @@ export async function checkCursor(
   const probe = { ...reading, topicId: cursor.topicId, start: { lastRecords: 0 } };
   try {
     for await (const { partition } of read(probe)) {
-      if (partition !== undefined) return { isByKey: true, isKeyed: true };
+      if (partition !== undefined && partition < cursor.positions.length)
+        return { isByKey: true, isKeyed: true };
       break;
     }
   } catch (thrown) {

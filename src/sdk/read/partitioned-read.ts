@@ -46,9 +46,14 @@ export async function* readPartitions(
     const grown = afterGrowth(cursor, thrown.metadata);
     if (!grown) throw thrown;
     const isSaved = required === undefined && progress.from === options.from;
-    if (isSaved && cursor.positions.length === 1 && layoutOf(thrown.metadata).isByKey)
+    const isAfterSplit = layoutOf(thrown.metadata).isByKey;
+    if (isSaved && isAfterSplit && cursor.positions.length === 1)
       await checkBeforeSplit(log, reading, cursor);
-    yield* readPartitions(log, reading, { ...options, from: formatCursor(grown) });
+    yield* readPartitions(
+      log,
+      { ...reading, isAfterSplit },
+      { ...options, from: formatCursor(grown) },
+    );
   }
 }
 
@@ -142,6 +147,7 @@ async function* merged(
     ...selected,
     ...(selection && { selection }),
     follows: reading.end === undefined,
+    isAfterSplit: reading.isAfterSplit,
     isPastEnd: until && ((record) => isPast(record, until)),
     reportsProgress: true,
     calls: {

@@ -563,6 +563,7 @@ type TopicStatus struct {
 	ArchiveVerification  *ArchiveVerification   `protobuf:"bytes,9,opt,name=archive_verification,json=archiveVerification,proto3" json:"archive_verification,omitempty"`
 	OpenTransactions     *TransactionSummary    `protobuf:"bytes,11,opt,name=open_transactions,json=openTransactions,proto3" json:"open_transactions,omitempty"`
 	KeyErasure           *KeyErasureStatus      `protobuf:"bytes,12,opt,name=key_erasure,json=keyErasure,proto3" json:"key_erasure,omitempty"`
+	Split                *SplitStatus           `protobuf:"bytes,13,opt,name=split,proto3" json:"split,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -674,6 +675,125 @@ func (x *TopicStatus) GetKeyErasure() *KeyErasureStatus {
 	return nil
 }
 
+func (x *TopicStatus) GetSplit() *SplitStatus {
+	if x != nil {
+		return x.Split
+	}
+	return nil
+}
+
+type SplitStatus struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Pruning         bool                   `protobuf:"varint,1,opt,name=pruning,proto3" json:"pruning,omitempty"`
+	AwaitedOutcomes uint32                 `protobuf:"varint,2,opt,name=awaited_outcomes,json=awaitedOutcomes,proto3" json:"awaited_outcomes,omitempty"`
+	Replicas        []*SplitReplica        `protobuf:"bytes,3,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *SplitStatus) Reset() {
+	*x = SplitStatus{}
+	mi := &file_proglog_go_topic_service_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SplitStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SplitStatus) ProtoMessage() {}
+
+func (x *SplitStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_topic_service_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SplitStatus.ProtoReflect.Descriptor instead.
+func (*SplitStatus) Descriptor() ([]byte, []int) {
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *SplitStatus) GetPruning() bool {
+	if x != nil {
+		return x.Pruning
+	}
+	return false
+}
+
+func (x *SplitStatus) GetAwaitedOutcomes() uint32 {
+	if x != nil {
+		return x.AwaitedOutcomes
+	}
+	return 0
+}
+
+func (x *SplitStatus) GetReplicas() []*SplitReplica {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
+}
+
+type SplitReplica struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ServerId      string                 `protobuf:"bytes,1,opt,name=server_id,json=serverId,proto3" json:"server_id,omitempty"`
+	PendingBytes  *uint64                `protobuf:"varint,2,opt,name=pending_bytes,json=pendingBytes,proto3,oneof" json:"pending_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SplitReplica) Reset() {
+	*x = SplitReplica{}
+	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SplitReplica) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SplitReplica) ProtoMessage() {}
+
+func (x *SplitReplica) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SplitReplica.ProtoReflect.Descriptor instead.
+func (*SplitReplica) Descriptor() ([]byte, []int) {
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *SplitReplica) GetServerId() string {
+	if x != nil {
+		return x.ServerId
+	}
+	return ""
+}
+
+func (x *SplitReplica) GetPendingBytes() uint64 {
+	if x != nil && x.PendingBytes != nil {
+		return *x.PendingBytes
+	}
+	return 0
+}
+
 type KeyErasureStatus struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	ErasedOffset      uint64                 `protobuf:"varint,1,opt,name=erased_offset,json=erasedOffset,proto3" json:"erased_offset,omitempty"`
@@ -689,7 +809,7 @@ type KeyErasureStatus struct {
 
 func (x *KeyErasureStatus) Reset() {
 	*x = KeyErasureStatus{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[4]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -701,7 +821,7 @@ func (x *KeyErasureStatus) String() string {
 func (*KeyErasureStatus) ProtoMessage() {}
 
 func (x *KeyErasureStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[4]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -714,7 +834,7 @@ func (x *KeyErasureStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyErasureStatus.ProtoReflect.Descriptor instead.
 func (*KeyErasureStatus) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{4}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *KeyErasureStatus) GetErasedOffset() uint64 {
@@ -776,7 +896,7 @@ type UnfinishedJob struct {
 
 func (x *UnfinishedJob) Reset() {
 	*x = UnfinishedJob{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -788,7 +908,7 @@ func (x *UnfinishedJob) String() string {
 func (*UnfinishedJob) ProtoMessage() {}
 
 func (x *UnfinishedJob) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -801,7 +921,7 @@ func (x *UnfinishedJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfinishedJob.ProtoReflect.Descriptor instead.
 func (*UnfinishedJob) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{5}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *UnfinishedJob) GetGroup() string {
@@ -829,7 +949,7 @@ type TransactionSummary struct {
 
 func (x *TransactionSummary) Reset() {
 	*x = TransactionSummary{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -841,7 +961,7 @@ func (x *TransactionSummary) String() string {
 func (*TransactionSummary) ProtoMessage() {}
 
 func (x *TransactionSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -854,7 +974,7 @@ func (x *TransactionSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionSummary.ProtoReflect.Descriptor instead.
 func (*TransactionSummary) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{6}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TransactionSummary) GetCount() uint32 {
@@ -891,7 +1011,7 @@ type ArchiveVerification struct {
 
 func (x *ArchiveVerification) Reset() {
 	*x = ArchiveVerification{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -903,7 +1023,7 @@ func (x *ArchiveVerification) String() string {
 func (*ArchiveVerification) ProtoMessage() {}
 
 func (x *ArchiveVerification) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -916,7 +1036,7 @@ func (x *ArchiveVerification) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveVerification.ProtoReflect.Descriptor instead.
 func (*ArchiveVerification) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{7}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ArchiveVerification) GetKnown() bool {
@@ -964,7 +1084,7 @@ type DamagedRange struct {
 
 func (x *DamagedRange) Reset() {
 	*x = DamagedRange{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -976,7 +1096,7 @@ func (x *DamagedRange) String() string {
 func (*DamagedRange) ProtoMessage() {}
 
 func (x *DamagedRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -989,7 +1109,7 @@ func (x *DamagedRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedRange.ProtoReflect.Descriptor instead.
 func (*DamagedRange) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{8}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DamagedRange) GetFirstOffset() uint64 {
@@ -1018,7 +1138,7 @@ type DeduplicationStatus struct {
 
 func (x *DeduplicationStatus) Reset() {
 	*x = DeduplicationStatus{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1030,7 +1150,7 @@ func (x *DeduplicationStatus) String() string {
 func (*DeduplicationStatus) ProtoMessage() {}
 
 func (x *DeduplicationStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1043,7 +1163,7 @@ func (x *DeduplicationStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeduplicationStatus.ProtoReflect.Descriptor instead.
 func (*DeduplicationStatus) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{9}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeduplicationStatus) GetIds() uint64 {
@@ -1087,7 +1207,7 @@ type CompactionStatus struct {
 
 func (x *CompactionStatus) Reset() {
 	*x = CompactionStatus{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1099,7 +1219,7 @@ func (x *CompactionStatus) String() string {
 func (*CompactionStatus) ProtoMessage() {}
 
 func (x *CompactionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1112,7 +1232,7 @@ func (x *CompactionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactionStatus.ProtoReflect.Descriptor instead.
 func (*CompactionStatus) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{10}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CompactionStatus) GetCleanOffset() uint64 {
@@ -1161,7 +1281,7 @@ type CreateTopicRequest struct {
 
 func (x *CreateTopicRequest) Reset() {
 	*x = CreateTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1173,7 +1293,7 @@ func (x *CreateTopicRequest) String() string {
 func (*CreateTopicRequest) ProtoMessage() {}
 
 func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1186,7 +1306,7 @@ func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicRequest.ProtoReflect.Descriptor instead.
 func (*CreateTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{11}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CreateTopicRequest) GetTopic() string {
@@ -1219,7 +1339,7 @@ type CreateTopicResponse struct {
 
 func (x *CreateTopicResponse) Reset() {
 	*x = CreateTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1231,7 +1351,7 @@ func (x *CreateTopicResponse) String() string {
 func (*CreateTopicResponse) ProtoMessage() {}
 
 func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1244,7 +1364,7 @@ func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicResponse.ProtoReflect.Descriptor instead.
 func (*CreateTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{12}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CreateTopicResponse) GetTopic() *Topic {
@@ -1266,7 +1386,7 @@ type GetTopicRequest struct {
 
 func (x *GetTopicRequest) Reset() {
 	*x = GetTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1278,7 +1398,7 @@ func (x *GetTopicRequest) String() string {
 func (*GetTopicRequest) ProtoMessage() {}
 
 func (x *GetTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1291,7 +1411,7 @@ func (x *GetTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicRequest.ProtoReflect.Descriptor instead.
 func (*GetTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{13}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GetTopicRequest) GetTopic() string {
@@ -1327,7 +1447,7 @@ type GetTopicResponse struct {
 
 func (x *GetTopicResponse) Reset() {
 	*x = GetTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1339,7 +1459,7 @@ func (x *GetTopicResponse) String() string {
 func (*GetTopicResponse) ProtoMessage() {}
 
 func (x *GetTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1352,7 +1472,7 @@ func (x *GetTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicResponse.ProtoReflect.Descriptor instead.
 func (*GetTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{14}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetTopicResponse) GetTopic() *Topic {
@@ -1387,7 +1507,7 @@ type ListTopicsRequest struct {
 
 func (x *ListTopicsRequest) Reset() {
 	*x = ListTopicsRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1399,7 +1519,7 @@ func (x *ListTopicsRequest) String() string {
 func (*ListTopicsRequest) ProtoMessage() {}
 
 func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1412,7 +1532,7 @@ func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{15}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListTopicsRequest) GetPageSize() int32 {
@@ -1446,7 +1566,7 @@ type ListTopicsResponse struct {
 
 func (x *ListTopicsResponse) Reset() {
 	*x = ListTopicsResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1458,7 +1578,7 @@ func (x *ListTopicsResponse) String() string {
 func (*ListTopicsResponse) ProtoMessage() {}
 
 func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1471,7 +1591,7 @@ func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{16}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListTopicsResponse) GetTopics() []*Topic {
@@ -1500,7 +1620,7 @@ type UpdateTopicRequest struct {
 
 func (x *UpdateTopicRequest) Reset() {
 	*x = UpdateTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1512,7 +1632,7 @@ func (x *UpdateTopicRequest) String() string {
 func (*UpdateTopicRequest) ProtoMessage() {}
 
 func (x *UpdateTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1525,7 +1645,7 @@ func (x *UpdateTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTopicRequest.ProtoReflect.Descriptor instead.
 func (*UpdateTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{17}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *UpdateTopicRequest) GetTopic() string {
@@ -1565,7 +1685,7 @@ type UpdateTopicResponse struct {
 
 func (x *UpdateTopicResponse) Reset() {
 	*x = UpdateTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1577,7 +1697,7 @@ func (x *UpdateTopicResponse) String() string {
 func (*UpdateTopicResponse) ProtoMessage() {}
 
 func (x *UpdateTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1590,7 +1710,7 @@ func (x *UpdateTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTopicResponse.ProtoReflect.Descriptor instead.
 func (*UpdateTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{18}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *UpdateTopicResponse) GetTopic() *Topic {
@@ -1612,7 +1732,7 @@ type AddPartitionsRequest struct {
 
 func (x *AddPartitionsRequest) Reset() {
 	*x = AddPartitionsRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1624,7 +1744,7 @@ func (x *AddPartitionsRequest) String() string {
 func (*AddPartitionsRequest) ProtoMessage() {}
 
 func (x *AddPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1637,7 +1757,7 @@ func (x *AddPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*AddPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{19}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AddPartitionsRequest) GetTopic() string {
@@ -1677,7 +1797,7 @@ type AddPartitionsResponse struct {
 
 func (x *AddPartitionsResponse) Reset() {
 	*x = AddPartitionsResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1689,7 +1809,7 @@ func (x *AddPartitionsResponse) String() string {
 func (*AddPartitionsResponse) ProtoMessage() {}
 
 func (x *AddPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1702,7 +1822,7 @@ func (x *AddPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*AddPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{20}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AddPartitionsResponse) GetPreviousPartitions() uint32 {
@@ -1722,7 +1842,7 @@ type DeleteTopicRequest struct {
 
 func (x *DeleteTopicRequest) Reset() {
 	*x = DeleteTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1734,7 +1854,7 @@ func (x *DeleteTopicRequest) String() string {
 func (*DeleteTopicRequest) ProtoMessage() {}
 
 func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1747,7 +1867,7 @@ func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{21}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DeleteTopicRequest) GetTopic() string {
@@ -1773,7 +1893,7 @@ type DeleteTopicResponse struct {
 
 func (x *DeleteTopicResponse) Reset() {
 	*x = DeleteTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1785,7 +1905,7 @@ func (x *DeleteTopicResponse) String() string {
 func (*DeleteTopicResponse) ProtoMessage() {}
 
 func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1798,7 +1918,7 @@ func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{22}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DeleteTopicResponse) GetUnarchivedPartitions() []string {
@@ -1820,7 +1940,7 @@ type TrimTopicRequest struct {
 
 func (x *TrimTopicRequest) Reset() {
 	*x = TrimTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1832,7 +1952,7 @@ func (x *TrimTopicRequest) String() string {
 func (*TrimTopicRequest) ProtoMessage() {}
 
 func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1845,7 +1965,7 @@ func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimTopicRequest.ProtoReflect.Descriptor instead.
 func (*TrimTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{23}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TrimTopicRequest) GetTopic() string {
@@ -1886,7 +2006,7 @@ type TrimTopicResponse struct {
 
 func (x *TrimTopicResponse) Reset() {
 	*x = TrimTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1898,7 +2018,7 @@ func (x *TrimTopicResponse) String() string {
 func (*TrimTopicResponse) ProtoMessage() {}
 
 func (x *TrimTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1911,7 +2031,7 @@ func (x *TrimTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimTopicResponse.ProtoReflect.Descriptor instead.
 func (*TrimTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{24}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TrimTopicResponse) GetFirstOffset() uint64 {
@@ -1940,7 +2060,7 @@ type EraseDeletedKeysRequest struct {
 
 func (x *EraseDeletedKeysRequest) Reset() {
 	*x = EraseDeletedKeysRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1952,7 +2072,7 @@ func (x *EraseDeletedKeysRequest) String() string {
 func (*EraseDeletedKeysRequest) ProtoMessage() {}
 
 func (x *EraseDeletedKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1965,7 +2085,7 @@ func (x *EraseDeletedKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseDeletedKeysRequest.ProtoReflect.Descriptor instead.
 func (*EraseDeletedKeysRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{25}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *EraseDeletedKeysRequest) GetTopic() string {
@@ -2004,7 +2124,7 @@ type EraseDeletedKeysResponse struct {
 
 func (x *EraseDeletedKeysResponse) Reset() {
 	*x = EraseDeletedKeysResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2016,7 +2136,7 @@ func (x *EraseDeletedKeysResponse) String() string {
 func (*EraseDeletedKeysResponse) ProtoMessage() {}
 
 func (x *EraseDeletedKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2029,7 +2149,7 @@ func (x *EraseDeletedKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseDeletedKeysResponse.ProtoReflect.Descriptor instead.
 func (*EraseDeletedKeysResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{26}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{28}
 }
 
 type FindOffsetRequest struct {
@@ -2047,7 +2167,7 @@ type FindOffsetRequest struct {
 
 func (x *FindOffsetRequest) Reset() {
 	*x = FindOffsetRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2059,7 +2179,7 @@ func (x *FindOffsetRequest) String() string {
 func (*FindOffsetRequest) ProtoMessage() {}
 
 func (x *FindOffsetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2072,7 +2192,7 @@ func (x *FindOffsetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindOffsetRequest.ProtoReflect.Descriptor instead.
 func (*FindOffsetRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{27}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *FindOffsetRequest) GetTopic() string {
@@ -2144,7 +2264,7 @@ type FindOffsetResponse struct {
 
 func (x *FindOffsetResponse) Reset() {
 	*x = FindOffsetResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[28]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2156,7 +2276,7 @@ func (x *FindOffsetResponse) String() string {
 func (*FindOffsetResponse) ProtoMessage() {}
 
 func (x *FindOffsetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[28]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2169,7 +2289,7 @@ func (x *FindOffsetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindOffsetResponse.ProtoReflect.Descriptor instead.
 func (*FindOffsetResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{28}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *FindOffsetResponse) GetOffset() uint64 {
@@ -2224,7 +2344,7 @@ type GetSchemaRequest struct {
 
 func (x *GetSchemaRequest) Reset() {
 	*x = GetSchemaRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[29]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2236,7 +2356,7 @@ func (x *GetSchemaRequest) String() string {
 func (*GetSchemaRequest) ProtoMessage() {}
 
 func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[29]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2249,7 +2369,7 @@ func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaRequest.ProtoReflect.Descriptor instead.
 func (*GetSchemaRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{29}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GetSchemaRequest) GetTopic() string {
@@ -2275,7 +2395,7 @@ type GetSchemaResponse struct {
 
 func (x *GetSchemaResponse) Reset() {
 	*x = GetSchemaResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[30]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2287,7 +2407,7 @@ func (x *GetSchemaResponse) String() string {
 func (*GetSchemaResponse) ProtoMessage() {}
 
 func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[30]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2300,7 +2420,7 @@ func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaResponse.ProtoReflect.Descriptor instead.
 func (*GetSchemaResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{30}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GetSchemaResponse) GetSchema() *RegistryEntry {
@@ -2321,7 +2441,7 @@ type RegistryEntry struct {
 
 func (x *RegistryEntry) Reset() {
 	*x = RegistryEntry{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[31]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2333,7 +2453,7 @@ func (x *RegistryEntry) String() string {
 func (*RegistryEntry) ProtoMessage() {}
 
 func (x *RegistryEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[31]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2346,7 +2466,7 @@ func (x *RegistryEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryEntry.ProtoReflect.Descriptor instead.
 func (*RegistryEntry) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{31}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RegistryEntry) GetType() string {
@@ -2432,7 +2552,7 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12/\n" +
 	"\x06status\x18\x02 \x01(\v2\x17.proglog_go.TopicStatusR\x06status\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12'\n" +
-	"\x0fsettings_differ\x18\x04 \x01(\bR\x0esettingsDiffer\"\x8b\x05\n" +
+	"\x0fsettings_differ\x18\x04 \x01(\bR\x0esettingsDiffer\"\xba\x05\n" +
 	"\vTopicStatus\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x04R\n" +
@@ -2449,8 +2569,17 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\x14archive_verification\x18\t \x01(\v2\x1f.proglog_go.ArchiveVerificationR\x13archiveVerification\x12K\n" +
 	"\x11open_transactions\x18\v \x01(\v2\x1e.proglog_go.TransactionSummaryR\x10openTransactions\x12=\n" +
 	"\vkey_erasure\x18\f \x01(\v2\x1c.proglog_go.KeyErasureStatusR\n" +
-	"keyErasureB\x1b\n" +
-	"\x19_last_append_time_unix_us\"\x9e\x03\n" +
+	"keyErasure\x12-\n" +
+	"\x05split\x18\r \x01(\v2\x17.proglog_go.SplitStatusR\x05splitB\x1b\n" +
+	"\x19_last_append_time_unix_us\"\x88\x01\n" +
+	"\vSplitStatus\x12\x18\n" +
+	"\apruning\x18\x01 \x01(\bR\apruning\x12)\n" +
+	"\x10awaited_outcomes\x18\x02 \x01(\rR\x0fawaitedOutcomes\x124\n" +
+	"\breplicas\x18\x03 \x03(\v2\x18.proglog_go.SplitReplicaR\breplicas\"g\n" +
+	"\fSplitReplica\x12\x1b\n" +
+	"\tserver_id\x18\x01 \x01(\tR\bserverId\x12(\n" +
+	"\rpending_bytes\x18\x02 \x01(\x04H\x00R\fpendingBytes\x88\x01\x01B\x10\n" +
+	"\x0e_pending_bytes\"\x9e\x03\n" +
 	"\x10KeyErasureStatus\x12#\n" +
 	"\rerased_offset\x18\x01 \x01(\x04R\ferasedOffset\x122\n" +
 	"\x12waiting_tombstones\x18\x02 \x01(\rH\x00R\x11waitingTombstones\x88\x01\x01\x12;\n" +
@@ -2627,7 +2756,7 @@ func file_proglog_go_topic_service_proto_rawDescGZIP() []byte {
 }
 
 var file_proglog_go_topic_service_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_proglog_go_topic_service_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_proglog_go_topic_service_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_proglog_go_topic_service_proto_goTypes = []any{
 	(KeyIndexMode)(0),                // 0: proglog_go.KeyIndexMode
 	(Partitioning)(0),                // 1: proglog_go.Partitioning
@@ -2636,103 +2765,107 @@ var file_proglog_go_topic_service_proto_goTypes = []any{
 	(*TopicSettings)(nil),            // 4: proglog_go.TopicSettings
 	(*PartitionStatus)(nil),          // 5: proglog_go.PartitionStatus
 	(*TopicStatus)(nil),              // 6: proglog_go.TopicStatus
-	(*KeyErasureStatus)(nil),         // 7: proglog_go.KeyErasureStatus
-	(*UnfinishedJob)(nil),            // 8: proglog_go.UnfinishedJob
-	(*TransactionSummary)(nil),       // 9: proglog_go.TransactionSummary
-	(*ArchiveVerification)(nil),      // 10: proglog_go.ArchiveVerification
-	(*DamagedRange)(nil),             // 11: proglog_go.DamagedRange
-	(*DeduplicationStatus)(nil),      // 12: proglog_go.DeduplicationStatus
-	(*CompactionStatus)(nil),         // 13: proglog_go.CompactionStatus
-	(*CreateTopicRequest)(nil),       // 14: proglog_go.CreateTopicRequest
-	(*CreateTopicResponse)(nil),      // 15: proglog_go.CreateTopicResponse
-	(*GetTopicRequest)(nil),          // 16: proglog_go.GetTopicRequest
-	(*GetTopicResponse)(nil),         // 17: proglog_go.GetTopicResponse
-	(*ListTopicsRequest)(nil),        // 18: proglog_go.ListTopicsRequest
-	(*ListTopicsResponse)(nil),       // 19: proglog_go.ListTopicsResponse
-	(*UpdateTopicRequest)(nil),       // 20: proglog_go.UpdateTopicRequest
-	(*UpdateTopicResponse)(nil),      // 21: proglog_go.UpdateTopicResponse
-	(*AddPartitionsRequest)(nil),     // 22: proglog_go.AddPartitionsRequest
-	(*AddPartitionsResponse)(nil),    // 23: proglog_go.AddPartitionsResponse
-	(*DeleteTopicRequest)(nil),       // 24: proglog_go.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),      // 25: proglog_go.DeleteTopicResponse
-	(*TrimTopicRequest)(nil),         // 26: proglog_go.TrimTopicRequest
-	(*TrimTopicResponse)(nil),        // 27: proglog_go.TrimTopicResponse
-	(*EraseDeletedKeysRequest)(nil),  // 28: proglog_go.EraseDeletedKeysRequest
-	(*EraseDeletedKeysResponse)(nil), // 29: proglog_go.EraseDeletedKeysResponse
-	(*FindOffsetRequest)(nil),        // 30: proglog_go.FindOffsetRequest
-	(*FindOffsetResponse)(nil),       // 31: proglog_go.FindOffsetResponse
-	(*GetSchemaRequest)(nil),         // 32: proglog_go.GetSchemaRequest
-	(*GetSchemaResponse)(nil),        // 33: proglog_go.GetSchemaResponse
-	(*RegistryEntry)(nil),            // 34: proglog_go.RegistryEntry
-	(*timestamppb.Timestamp)(nil),    // 35: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),      // 36: google.protobuf.Duration
-	(*LeaderHint)(nil),               // 37: proglog_go.LeaderHint
-	(ReadConsistency)(0),             // 38: proglog_go.ReadConsistency
-	(*fieldmaskpb.FieldMask)(nil),    // 39: google.protobuf.FieldMask
+	(*SplitStatus)(nil),              // 7: proglog_go.SplitStatus
+	(*SplitReplica)(nil),             // 8: proglog_go.SplitReplica
+	(*KeyErasureStatus)(nil),         // 9: proglog_go.KeyErasureStatus
+	(*UnfinishedJob)(nil),            // 10: proglog_go.UnfinishedJob
+	(*TransactionSummary)(nil),       // 11: proglog_go.TransactionSummary
+	(*ArchiveVerification)(nil),      // 12: proglog_go.ArchiveVerification
+	(*DamagedRange)(nil),             // 13: proglog_go.DamagedRange
+	(*DeduplicationStatus)(nil),      // 14: proglog_go.DeduplicationStatus
+	(*CompactionStatus)(nil),         // 15: proglog_go.CompactionStatus
+	(*CreateTopicRequest)(nil),       // 16: proglog_go.CreateTopicRequest
+	(*CreateTopicResponse)(nil),      // 17: proglog_go.CreateTopicResponse
+	(*GetTopicRequest)(nil),          // 18: proglog_go.GetTopicRequest
+	(*GetTopicResponse)(nil),         // 19: proglog_go.GetTopicResponse
+	(*ListTopicsRequest)(nil),        // 20: proglog_go.ListTopicsRequest
+	(*ListTopicsResponse)(nil),       // 21: proglog_go.ListTopicsResponse
+	(*UpdateTopicRequest)(nil),       // 22: proglog_go.UpdateTopicRequest
+	(*UpdateTopicResponse)(nil),      // 23: proglog_go.UpdateTopicResponse
+	(*AddPartitionsRequest)(nil),     // 24: proglog_go.AddPartitionsRequest
+	(*AddPartitionsResponse)(nil),    // 25: proglog_go.AddPartitionsResponse
+	(*DeleteTopicRequest)(nil),       // 26: proglog_go.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),      // 27: proglog_go.DeleteTopicResponse
+	(*TrimTopicRequest)(nil),         // 28: proglog_go.TrimTopicRequest
+	(*TrimTopicResponse)(nil),        // 29: proglog_go.TrimTopicResponse
+	(*EraseDeletedKeysRequest)(nil),  // 30: proglog_go.EraseDeletedKeysRequest
+	(*EraseDeletedKeysResponse)(nil), // 31: proglog_go.EraseDeletedKeysResponse
+	(*FindOffsetRequest)(nil),        // 32: proglog_go.FindOffsetRequest
+	(*FindOffsetResponse)(nil),       // 33: proglog_go.FindOffsetResponse
+	(*GetSchemaRequest)(nil),         // 34: proglog_go.GetSchemaRequest
+	(*GetSchemaResponse)(nil),        // 35: proglog_go.GetSchemaResponse
+	(*RegistryEntry)(nil),            // 36: proglog_go.RegistryEntry
+	(*timestamppb.Timestamp)(nil),    // 37: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),      // 38: google.protobuf.Duration
+	(*LeaderHint)(nil),               // 39: proglog_go.LeaderHint
+	(ReadConsistency)(0),             // 40: proglog_go.ReadConsistency
+	(*fieldmaskpb.FieldMask)(nil),    // 41: google.protobuf.FieldMask
 }
 var file_proglog_go_topic_service_proto_depIdxs = []int32{
-	35, // 0: proglog_go.Topic.create_time:type_name -> google.protobuf.Timestamp
+	37, // 0: proglog_go.Topic.create_time:type_name -> google.protobuf.Timestamp
 	4,  // 1: proglog_go.Topic.settings:type_name -> proglog_go.TopicSettings
 	4,  // 2: proglog_go.Topic.effective_settings:type_name -> proglog_go.TopicSettings
-	36, // 3: proglog_go.TopicSettings.retention_age:type_name -> google.protobuf.Duration
-	36, // 4: proglog_go.TopicSettings.compaction_min_lag:type_name -> google.protobuf.Duration
-	36, // 5: proglog_go.TopicSettings.compaction_max_lag:type_name -> google.protobuf.Duration
-	36, // 6: proglog_go.TopicSettings.deletion_retention:type_name -> google.protobuf.Duration
-	36, // 7: proglog_go.TopicSettings.deduplication_window:type_name -> google.protobuf.Duration
-	36, // 8: proglog_go.TopicSettings.max_delay:type_name -> google.protobuf.Duration
+	38, // 3: proglog_go.TopicSettings.retention_age:type_name -> google.protobuf.Duration
+	38, // 4: proglog_go.TopicSettings.compaction_min_lag:type_name -> google.protobuf.Duration
+	38, // 5: proglog_go.TopicSettings.compaction_max_lag:type_name -> google.protobuf.Duration
+	38, // 6: proglog_go.TopicSettings.deletion_retention:type_name -> google.protobuf.Duration
+	38, // 7: proglog_go.TopicSettings.deduplication_window:type_name -> google.protobuf.Duration
+	38, // 8: proglog_go.TopicSettings.max_delay:type_name -> google.protobuf.Duration
 	1,  // 9: proglog_go.TopicSettings.partitioning:type_name -> proglog_go.Partitioning
 	0,  // 10: proglog_go.TopicSettings.key_index:type_name -> proglog_go.KeyIndexMode
-	36, // 11: proglog_go.TopicSettings.key_ttl:type_name -> google.protobuf.Duration
+	38, // 11: proglog_go.TopicSettings.key_ttl:type_name -> google.protobuf.Duration
 	6,  // 12: proglog_go.PartitionStatus.status:type_name -> proglog_go.TopicStatus
-	37, // 13: proglog_go.TopicStatus.leader:type_name -> proglog_go.LeaderHint
-	13, // 14: proglog_go.TopicStatus.compaction:type_name -> proglog_go.CompactionStatus
-	12, // 15: proglog_go.TopicStatus.deduplication:type_name -> proglog_go.DeduplicationStatus
-	10, // 16: proglog_go.TopicStatus.archive_verification:type_name -> proglog_go.ArchiveVerification
-	9,  // 17: proglog_go.TopicStatus.open_transactions:type_name -> proglog_go.TransactionSummary
-	7,  // 18: proglog_go.TopicStatus.key_erasure:type_name -> proglog_go.KeyErasureStatus
-	2,  // 19: proglog_go.KeyErasureStatus.waiting_for:type_name -> proglog_go.KeyErasureWait
-	8,  // 20: proglog_go.KeyErasureStatus.unfinished_jobs:type_name -> proglog_go.UnfinishedJob
-	36, // 21: proglog_go.TransactionSummary.oldest_age:type_name -> google.protobuf.Duration
-	11, // 22: proglog_go.ArchiveVerification.damaged_ranges:type_name -> proglog_go.DamagedRange
-	36, // 23: proglog_go.DeduplicationStatus.shortened_window:type_name -> google.protobuf.Duration
-	4,  // 24: proglog_go.CreateTopicRequest.settings:type_name -> proglog_go.TopicSettings
-	3,  // 25: proglog_go.CreateTopicResponse.topic:type_name -> proglog_go.Topic
-	38, // 26: proglog_go.GetTopicRequest.consistency:type_name -> proglog_go.ReadConsistency
-	3,  // 27: proglog_go.GetTopicResponse.topic:type_name -> proglog_go.Topic
-	6,  // 28: proglog_go.GetTopicResponse.status:type_name -> proglog_go.TopicStatus
-	5,  // 29: proglog_go.GetTopicResponse.partitions:type_name -> proglog_go.PartitionStatus
-	3,  // 30: proglog_go.ListTopicsResponse.topics:type_name -> proglog_go.Topic
-	4,  // 31: proglog_go.UpdateTopicRequest.settings:type_name -> proglog_go.TopicSettings
-	39, // 32: proglog_go.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
-	3,  // 33: proglog_go.UpdateTopicResponse.topic:type_name -> proglog_go.Topic
-	1,  // 34: proglog_go.AddPartitionsRequest.partitioning:type_name -> proglog_go.Partitioning
-	38, // 35: proglog_go.FindOffsetRequest.consistency:type_name -> proglog_go.ReadConsistency
-	34, // 36: proglog_go.GetSchemaResponse.schema:type_name -> proglog_go.RegistryEntry
-	14, // 37: proglog_go.TopicService.CreateTopic:input_type -> proglog_go.CreateTopicRequest
-	16, // 38: proglog_go.TopicService.GetTopic:input_type -> proglog_go.GetTopicRequest
-	18, // 39: proglog_go.TopicService.ListTopics:input_type -> proglog_go.ListTopicsRequest
-	20, // 40: proglog_go.TopicService.UpdateTopic:input_type -> proglog_go.UpdateTopicRequest
-	22, // 41: proglog_go.TopicService.AddPartitions:input_type -> proglog_go.AddPartitionsRequest
-	24, // 42: proglog_go.TopicService.DeleteTopic:input_type -> proglog_go.DeleteTopicRequest
-	26, // 43: proglog_go.TopicService.TrimTopic:input_type -> proglog_go.TrimTopicRequest
-	28, // 44: proglog_go.TopicService.EraseDeletedKeys:input_type -> proglog_go.EraseDeletedKeysRequest
-	30, // 45: proglog_go.TopicService.FindOffset:input_type -> proglog_go.FindOffsetRequest
-	32, // 46: proglog_go.TopicService.GetSchema:input_type -> proglog_go.GetSchemaRequest
-	15, // 47: proglog_go.TopicService.CreateTopic:output_type -> proglog_go.CreateTopicResponse
-	17, // 48: proglog_go.TopicService.GetTopic:output_type -> proglog_go.GetTopicResponse
-	19, // 49: proglog_go.TopicService.ListTopics:output_type -> proglog_go.ListTopicsResponse
-	21, // 50: proglog_go.TopicService.UpdateTopic:output_type -> proglog_go.UpdateTopicResponse
-	23, // 51: proglog_go.TopicService.AddPartitions:output_type -> proglog_go.AddPartitionsResponse
-	25, // 52: proglog_go.TopicService.DeleteTopic:output_type -> proglog_go.DeleteTopicResponse
-	27, // 53: proglog_go.TopicService.TrimTopic:output_type -> proglog_go.TrimTopicResponse
-	29, // 54: proglog_go.TopicService.EraseDeletedKeys:output_type -> proglog_go.EraseDeletedKeysResponse
-	31, // 55: proglog_go.TopicService.FindOffset:output_type -> proglog_go.FindOffsetResponse
-	33, // 56: proglog_go.TopicService.GetSchema:output_type -> proglog_go.GetSchemaResponse
-	47, // [47:57] is the sub-list for method output_type
-	37, // [37:47] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	39, // 13: proglog_go.TopicStatus.leader:type_name -> proglog_go.LeaderHint
+	15, // 14: proglog_go.TopicStatus.compaction:type_name -> proglog_go.CompactionStatus
+	14, // 15: proglog_go.TopicStatus.deduplication:type_name -> proglog_go.DeduplicationStatus
+	12, // 16: proglog_go.TopicStatus.archive_verification:type_name -> proglog_go.ArchiveVerification
+	11, // 17: proglog_go.TopicStatus.open_transactions:type_name -> proglog_go.TransactionSummary
+	9,  // 18: proglog_go.TopicStatus.key_erasure:type_name -> proglog_go.KeyErasureStatus
+	7,  // 19: proglog_go.TopicStatus.split:type_name -> proglog_go.SplitStatus
+	8,  // 20: proglog_go.SplitStatus.replicas:type_name -> proglog_go.SplitReplica
+	2,  // 21: proglog_go.KeyErasureStatus.waiting_for:type_name -> proglog_go.KeyErasureWait
+	10, // 22: proglog_go.KeyErasureStatus.unfinished_jobs:type_name -> proglog_go.UnfinishedJob
+	38, // 23: proglog_go.TransactionSummary.oldest_age:type_name -> google.protobuf.Duration
+	13, // 24: proglog_go.ArchiveVerification.damaged_ranges:type_name -> proglog_go.DamagedRange
+	38, // 25: proglog_go.DeduplicationStatus.shortened_window:type_name -> google.protobuf.Duration
+	4,  // 26: proglog_go.CreateTopicRequest.settings:type_name -> proglog_go.TopicSettings
+	3,  // 27: proglog_go.CreateTopicResponse.topic:type_name -> proglog_go.Topic
+	40, // 28: proglog_go.GetTopicRequest.consistency:type_name -> proglog_go.ReadConsistency
+	3,  // 29: proglog_go.GetTopicResponse.topic:type_name -> proglog_go.Topic
+	6,  // 30: proglog_go.GetTopicResponse.status:type_name -> proglog_go.TopicStatus
+	5,  // 31: proglog_go.GetTopicResponse.partitions:type_name -> proglog_go.PartitionStatus
+	3,  // 32: proglog_go.ListTopicsResponse.topics:type_name -> proglog_go.Topic
+	4,  // 33: proglog_go.UpdateTopicRequest.settings:type_name -> proglog_go.TopicSettings
+	41, // 34: proglog_go.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
+	3,  // 35: proglog_go.UpdateTopicResponse.topic:type_name -> proglog_go.Topic
+	1,  // 36: proglog_go.AddPartitionsRequest.partitioning:type_name -> proglog_go.Partitioning
+	40, // 37: proglog_go.FindOffsetRequest.consistency:type_name -> proglog_go.ReadConsistency
+	36, // 38: proglog_go.GetSchemaResponse.schema:type_name -> proglog_go.RegistryEntry
+	16, // 39: proglog_go.TopicService.CreateTopic:input_type -> proglog_go.CreateTopicRequest
+	18, // 40: proglog_go.TopicService.GetTopic:input_type -> proglog_go.GetTopicRequest
+	20, // 41: proglog_go.TopicService.ListTopics:input_type -> proglog_go.ListTopicsRequest
+	22, // 42: proglog_go.TopicService.UpdateTopic:input_type -> proglog_go.UpdateTopicRequest
+	24, // 43: proglog_go.TopicService.AddPartitions:input_type -> proglog_go.AddPartitionsRequest
+	26, // 44: proglog_go.TopicService.DeleteTopic:input_type -> proglog_go.DeleteTopicRequest
+	28, // 45: proglog_go.TopicService.TrimTopic:input_type -> proglog_go.TrimTopicRequest
+	30, // 46: proglog_go.TopicService.EraseDeletedKeys:input_type -> proglog_go.EraseDeletedKeysRequest
+	32, // 47: proglog_go.TopicService.FindOffset:input_type -> proglog_go.FindOffsetRequest
+	34, // 48: proglog_go.TopicService.GetSchema:input_type -> proglog_go.GetSchemaRequest
+	17, // 49: proglog_go.TopicService.CreateTopic:output_type -> proglog_go.CreateTopicResponse
+	19, // 50: proglog_go.TopicService.GetTopic:output_type -> proglog_go.GetTopicResponse
+	21, // 51: proglog_go.TopicService.ListTopics:output_type -> proglog_go.ListTopicsResponse
+	23, // 52: proglog_go.TopicService.UpdateTopic:output_type -> proglog_go.UpdateTopicResponse
+	25, // 53: proglog_go.TopicService.AddPartitions:output_type -> proglog_go.AddPartitionsResponse
+	27, // 54: proglog_go.TopicService.DeleteTopic:output_type -> proglog_go.DeleteTopicResponse
+	29, // 55: proglog_go.TopicService.TrimTopic:output_type -> proglog_go.TrimTopicResponse
+	31, // 56: proglog_go.TopicService.EraseDeletedKeys:output_type -> proglog_go.EraseDeletedKeysResponse
+	33, // 57: proglog_go.TopicService.FindOffset:output_type -> proglog_go.FindOffsetResponse
+	35, // 58: proglog_go.TopicService.GetSchema:output_type -> proglog_go.GetSchemaResponse
+	49, // [49:59] is the sub-list for method output_type
+	39, // [39:49] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_topic_service_proto_init() }
@@ -2743,11 +2876,12 @@ func file_proglog_go_topic_service_proto_init() {
 	file_proglog_go_record_proto_init()
 	file_proglog_go_topic_service_proto_msgTypes[1].OneofWrappers = []any{}
 	file_proglog_go_topic_service_proto_msgTypes[3].OneofWrappers = []any{}
-	file_proglog_go_topic_service_proto_msgTypes[4].OneofWrappers = []any{}
-	file_proglog_go_topic_service_proto_msgTypes[7].OneofWrappers = []any{}
-	file_proglog_go_topic_service_proto_msgTypes[23].OneofWrappers = []any{}
-	file_proglog_go_topic_service_proto_msgTypes[24].OneofWrappers = []any{}
-	file_proglog_go_topic_service_proto_msgTypes[27].OneofWrappers = []any{
+	file_proglog_go_topic_service_proto_msgTypes[5].OneofWrappers = []any{}
+	file_proglog_go_topic_service_proto_msgTypes[6].OneofWrappers = []any{}
+	file_proglog_go_topic_service_proto_msgTypes[9].OneofWrappers = []any{}
+	file_proglog_go_topic_service_proto_msgTypes[25].OneofWrappers = []any{}
+	file_proglog_go_topic_service_proto_msgTypes[26].OneofWrappers = []any{}
+	file_proglog_go_topic_service_proto_msgTypes[29].OneofWrappers = []any{
 		(*FindOffsetRequest_LastRecords)(nil),
 		(*FindOffsetRequest_AppendTimeUnixUs)(nil),
 	}
@@ -2757,7 +2891,7 @@ func file_proglog_go_topic_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_topic_service_proto_rawDesc), len(file_proglog_go_topic_service_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   32,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

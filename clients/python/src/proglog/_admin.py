@@ -110,6 +110,18 @@ class KeyErasure:
 
 
 @dataclass(frozen=True)
+class SplitProgress:
+    """What remains to be done for the split of a partition, which serves requests meanwhile."""
+
+    is_pruning: bool
+    """The partition is dropping the jobs of other partitions. Deliveries wait for this."""
+    awaited_outcomes: int
+    """The jobs and transactions from before the split whose outcomes not all partitions have."""
+    pending_bytes: int | None
+    """What all replicas have yet to rewrite. It is None if one has not reported it."""
+
+
+@dataclass(frozen=True)
 class PartitionInfo:
     """The state of one partition. If it is unknown, the numbers are None and `error` says why."""
 
@@ -120,6 +132,8 @@ class PartitionInfo:
     error: str | None
     key_erasure: KeyErasure | None = None
     """Set once a tombstone erases a key, or if `erase_deleted_keys` is True."""
+    split: SplitProgress | None = None
+    """It is None unless the partition's last split is unfinished."""
 
 
 @dataclass(frozen=True)
@@ -295,7 +309,8 @@ class TopicAdmin:
             status = one.status
             numbers = (status.first_offset, status.next_offset, status.disk_bytes)
             if one.HasField("status"):
-                partitions.append(PartitionInfo(one.partition, *numbers, None, _erasure_of(status)))
+                progress = _erasure_of(status), _split_of(status)
+                partitions.append(PartitionInfo(one.partition, *numbers, None, *progress))
             else:
                 partitions.append(PartitionInfo(one.partition, None, None, None, one.error))
         topic = found.topic
@@ -430,6 +445,15 @@ class GroupAdmin:
             is_repeatable=is_repeatable,
             deadline=deadline,
         )
+
+
+def _split_of(status: topics.TopicStatus) -> SplitProgress | None:
+    if not status.HasField("split"):
+        return None
+    found = status.split
+    is_known = all(one.HasField("pending_bytes") for one in found.replicas)
+    pending_bytes = sum(one.pending_bytes for one in found.replicas) if is_known else None
+    return SplitProgress(found.pruning, found.awaited_outcomes, pending_bytes)
 
 
 def _erasure_of(status: topics.TopicStatus) -> KeyErasure | None:

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 
 from ._arguments import COUNT_MAX, to_count
+from ._partitions import Layout
 
 # The offset and the clean offset, or None for a partition that has not been read yet.
 type Position = tuple[int, int] | None
@@ -26,11 +27,15 @@ class Cursor(NamedTuple):
     includes_open: bool = False
     """They start before the transactions that were open then. TIME has a leading zero."""
 
-    def extended(self, topic_id: int, count: int) -> Cursor:
-        """Return the cursor for a topic that has grown to this number of partitions."""
-        positions = [*self.positions, *[None] * count][:count]
+    def extended(self, grown: Layout) -> Cursor:
+        """Return the cursor for a topic that has grown. A child continues where its parent was."""
+        known = len(self.positions)
+        positions = [
+            self.positions[at % known] if grown.is_by_key or at < known else None
+            for at in range(grown.count)
+        ]
         time_us = self.time_us if None in self.positions else 0
-        return Cursor(topic_id, positions, time_us, self.includes_open)
+        return Cursor(grown.topic_id, positions, time_us, self.includes_open)
 
 
 def format_cursor(cursor: Cursor) -> str:

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from ._arguments import Duration, to_seconds
+from ._gen.group_service_pb2 import InheritedOffsets
 from ._gen.record_pb2 import ConsumedRecord
 from ._records import Record
 from ._staging import Staging
@@ -80,9 +81,17 @@ class Delivery[V = Any](Record[V]):
         canceled: threading.Event | None = None,
         staging: Staging | None = None,
         max_attempts: int = 0,
+        inherited: Sequence[InheritedOffsets] = (),
     ) -> None:
         super().__init__(message, partition)
         self._name = name
+        # A split changes neither the idempotency key nor the job's ID. The oldest match counts.
+        for origin in reversed(inherited):
+            if self.offset < origin.end_offset:
+                self._name = origin.original_name
+            original = self.original_offset
+            if (self.offset if original is None else original) < origin.end_offset:
+                self._original_partition = origin.partition
         self._staging = staging or Staging(None)
         self.group = group
         self.attempt = attempt

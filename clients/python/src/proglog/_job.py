@@ -98,6 +98,7 @@ def _locate(job: Positioned | str) -> tuple[int, int, int]:
         time = getattr(job, "_appended_time", time)
         original = getattr(getattr(job, "record", job), "original_offset", None)
         partition, offset = job.partition, job.offset if original is None else original
+        partition = getattr(getattr(job, "record", job), "_original_partition", partition)
         micros = 0 if time is None else to_micros(time, "time")
     else:
         raise TypeError(f"expected the result of append() or its ID, not {type(job).__name__}")
@@ -110,7 +111,7 @@ def _word(name: str, prefix: str) -> str:
 
 def _to_status(job: pb.Job) -> JobStatus:
     cause = _word(pb.UnknownCause.Name(job.unknown_cause), "UNKNOWN_CAUSE_")
-    is_blocked = job.HasField("blocking_offset")
+    blocked_by = job.blocking_job or f"{job.partition}-{job.blocking_offset}"
     return JobStatus(
         state=cast("JobState", _word(pb.JobState.Name(job.state), "JOB_STATE_")),
         is_ended=job.ended,
@@ -119,7 +120,7 @@ def _to_status(job: pb.Job) -> JobStatus:
         fail_time=time_in(job, "fail_time_unix_us"),
         member=job.member or None,
         due_time=time_in(job, "due_time_unix_us"),
-        blocked_by=f"{job.partition}-{job.blocking_offset}" if is_blocked else None,
+        blocked_by=blocked_by if job.HasField("blocking_offset") else None,
         unknown_cause=cause if job.unknown_cause else None,
     )
 
@@ -134,21 +135,12 @@ class _JobCalls(Handle):
         self._identity = {"group": group.name, "offset": offset, "append_time_unix_us": micros}
 
     async def _call(self, method: str, **fields: object) -> JobStatus:
-        job = await self._request(method, **fields)
-        if job.HasField("blocking_offset") and "wait" not in fields:
-            # That is the offset of its delivery, which differs if the blocking job was delayed.
-            other = await self._request("GetJob", offset=job.blocking_offset, append_time_unix_us=0)
-            if other.HasField("original_offset"):
-                job.blocking_offset = other.original_offset
-        return _to_status(job)
-
-    async def _request(self, method: str, **fields: object) -> pb.Job:
         async def call(name: str) -> Any:
             request = getattr(pb, f"{method}Request")(topic=name, **{**self._identity, **fields})
             response = getattr(pb, f"{method}Response")
             return await self._client.transport.call(f"GroupService/{method}", request, response)
 
-        return cast("pb.Job", (await call_partition(self._topic, self._partition, call)).job)
+        return _to_status((await call_partition(self._topic, self._partition, call)).job)
 
     async def _wait(self, timeout: Duration | None) -> JobStatus:
         seconds = None if timeout is None else to_seconds(timeout, "timeout")

@@ -34,6 +34,11 @@ class Lookup:
     records: list[Record | None] = field(default_factory=list)
     snapshots: list[Snapshot] = field(default_factory=list)
 
+    def has_moved(self, layout: Layout) -> bool:
+        """Whether a split has moved a key out of the partition from which all were read."""
+        own = (None, self.snapshots[0].partition)
+        return any(layout.partition_of(key, None) not in own for key in self.keys)
+
     def add(self, response: GetLatestResponse) -> None:
         own = range(len(self.records), len(self.records) + len(response.results))
         self.records += (
@@ -110,34 +115,38 @@ class Keys:
         name, (partition, topic_id, offset, _) = self._topic, read.snapshots[0]
         if partition is not None:
             name = partition_name(name, partition)
-            if not read.is_named:
-                await self._check_ids(partition, records, deadline)
+        # A record without a key is deduplicated only in the partition of its ID.
+        ids = [record.id for record in records if record.id is not None and not record.key]
+        if ids and partition is not None and not read.is_named:
+            layout = await self._producer_of(self._topic).find_layout(deadline)
+            if read.has_moved(layout):
+                return None
+            if any(layout.partition_of(b"", id) != partition for id in ids):
+                raise self._spanning()
         request = encode_batch(records)
         request.topic_id, request.unchanged_since = topic_id, offset
         request.unchanged_keys.extend(read.keys)
         try:
             response = await self._producer_of(name).send(request, deadline)
         except LogError as error:
-            if error.reason in IS_FAILED_CONDITION:
+            if error.reason in IS_FAILED_CONDITION or self._is_outdated(read, error):
                 if timeout is not None:
                     timeout.note(error)
                 return None
-            if error.reason == "WRONG_PARTITION" and not read.is_named:
+            if error.reason == "WRONG_PARTITION" and not (read.is_named or error.may_be_done):
                 raise self._spanning() from error
             raise
         count = len(records) - len(response.duplicate_records)
         last_offsets = {partition or 0: response.last_offset} if count else {}
         return AppendedAll(count, len(records) - count, last_offsets)
 
-    async def _check_ids(
-        self, partition: int, records: Sequence[NewRecord], deadline: float
-    ) -> None:
-        """A record without a key is deduplicated only in the partition of its ID."""
-        ids = [record.id for record in records if record.id is not None and not record.key]
-        if ids:
-            layout = await self._producer_of(self._topic).find_layout(deadline)
-            if any(layout.partition_of(b"", id) != partition for id in ids):
-                raise self._spanning()
+    def _is_outdated(self, read: Lookup, error: LogError) -> bool:
+        """Whether nothing was appended because the topic has grown since the keys were read."""
+        if error.may_be_done:
+            return False
+        if error.reason == "WRONG_PARTITION":
+            return read.has_moved(Layout(self._topic, count=int(error.metadata["partitionCount"])))
+        return error.reason == "PARTITION_REQUIRED" and read.snapshots[0].partition is None
 
     def _spanning(self) -> LogError:
         message = (

@@ -49,6 +49,8 @@ class Lease:
     topic_id: int
     decode_grace: float
     aside_blocks_key: bool
+    inherited: Sequence[pb.InheritedOffsets] = ()
+    """Where the records from before a split were appended."""
     done: list[int] = field(default_factory=list)
     """The offsets of the records that are done."""
     committing_offset: int = -1
@@ -191,6 +193,7 @@ class Member:
             response.topic_id,
             response.decode_grace.ToNanoseconds() / 1e9,
             response.aside_blocks_key,
+            response.inherited,
         )
         lease.note_canceled(response.canceled_offsets)
         return lease

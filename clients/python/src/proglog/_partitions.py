@@ -76,7 +76,9 @@ class Layout:
 
 def has_grown(error: LogError) -> bool:
     """Whether a request was refused because partitions were added since its topic had that ID."""
-    return error.reason == "PARTITION_REQUIRED" and "grownFrom" in error.metadata
+    # A read reports a split under a name of its own.
+    names_earlier_id = "grownFrom" in error.metadata or "splitFrom" in error.metadata
+    return error.reason == "PARTITION_REQUIRED" and names_earlier_id
 
 
 def partition_name(topic: str, partition: int) -> str:

@@ -134,8 +134,10 @@ class Producer:
                     is_late = monotonic() + delay > deadline
                     if is_late or not (error.is_retryable or is_forgotten):
                         # The server recognizes a retry before it checks conditions, so a conflict
-                        # proves that no attempt has succeeded.
-                        may_be_done = is_unknown and error.reason not in IS_FAILED_CONDITION
+                        # proves that no attempt has succeeded. A topic that has grown says so.
+                        is_conflict = error.reason in IS_FAILED_CONDITION
+                        is_never_stored = is_conflict or error.metadata.get("stored") == "no"
+                        may_be_done = is_unknown and not is_never_stored
                         raise with_outcome(reported, may_be_done) from error.__cause__
                 await asyncio.sleep(delay)
         except BaseException as error:

@@ -27,7 +27,7 @@ from ._gen.record_pb2 import (
     ConsumedRecord,
 )
 from ._link_window import LinkWindow
-from ._partitions import Layout, call_partition, has_grown, partition_name
+from ._partitions import Layout, call_partition, has_grown
 from ._records import Record
 from ._selection import CONSUME, Selection
 from ._tasks import Tasks, gather
@@ -127,7 +127,7 @@ class Read(Source):
         self._reached: set[int] = set()
         self._topic_id = 0
         self._time_us = 0
-        self._includes_open = False
+        self._includes_open = self._has_grown = False
         self._positions: list[Position] = [None]
         self._reported: list[Position] = []
         self._awaited: set[_Feed] = set()
@@ -142,15 +142,17 @@ class Read(Source):
             except LogError as error:
                 if not has_grown(error):
                     raise
-                self._prepare_for(Layout.of(self._topic, error))
+                await self._prepare_for(Layout.of(self._topic, error))
 
-    def _prepare_for(self, grown: Layout) -> None:
+    async def _prepare_for(self, grown: Layout) -> None:
         """Extend the position of the read by the partitions that were added."""
-        self._selection.is_by_key = False
+        self._selection.is_by_key, self._has_grown = grown.is_by_key, True
         if self.is_open:
-            self._start_at(self._mark().extended(grown.topic_id, grown.count), self._partition)
+            self._start_at(self._mark().extended(grown), self._selection.partition_after(grown))
         elif self._cursor is not None:
-            self._cursor = self._cursor.extended(grown.topic_id, grown.count)
+            if grown.is_by_key and len(self._cursor.positions) == 1:
+                await self._selection.check_before_split(self._cursor, self._first_call)
+            self._cursor = self._cursor.extended(grown)
         self._failure = None
         self._awaited.clear()
 
@@ -193,8 +195,10 @@ class Read(Source):
         """Whether the partition may have an earlier record of a key that another one has.
 
         A follower that has caught up needs none: a key then moves only when the topic grows.
+        After a split, a parent must not pass the records that a child has yet to deliver, or the
+        cursor would seem to cover their appends.
         """
-        if self._selection.is_by_key or feed.records or feed.is_done:
+        if (self._selection.is_by_key and not self._has_grown) or feed.records or feed.is_done:
             return False
         end = feed.first_end
         return not self.follows or end is None or feed.start.get("offset", 0) < end
@@ -244,10 +248,6 @@ class Read(Source):
             return await self._first_call(self._request(feed))
 
         response = await call_partition(self._topic, self._partition, call)
-        if response.HasField("partition"):
-            feed.partition = response.partition
-            feed.name = partition_name(self._topic, response.partition)
-        self._topic_id = feed.topic_id = response.topic_id
         self._feeds = [feed]
         self._receive(feed, response)
 
@@ -390,6 +390,10 @@ class Read(Source):
             self._changed.set()
 
     def _receive(self, feed: _Feed, response: ConsumeResponse) -> None:
+        if len(self._positions) == 1:
+            # If the key has selected the partition, a split can change it.
+            self._topic_id = feed.topic_id = response.topic_id
+            feed.partition = response.partition
         resume = response.resume_offset
         feed.records.extend(response.records)
         if not self.follows:

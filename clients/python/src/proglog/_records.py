@@ -219,9 +219,19 @@ def _encode_options(id: object, delay: object, not_before: object) -> dict[str, 
 class Record[V = Any]:
     """A record that was read. Appending it again copies it without its ID, and restarts its ttl."""
 
-    __slots__ = ("_codec", "_cursor_at", "_data", "_index", "_message", "partition")
+    __slots__ = (
+        "_codec",
+        "_cursor_at",
+        "_data",
+        "_index",
+        "_message",
+        "_original_partition",
+        "partition",
+    )
 
     _data: V | None
+    _original_partition: int
+    """The partition of a job's ID. It is set only if a split may have moved the job."""
 
     def __init__(
         self,

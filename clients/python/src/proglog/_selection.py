@@ -4,10 +4,10 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from ._arguments import Data, to_key, to_partition
-from ._cursor import Cursor
+from ._cursor import Cursor, format_cursor
 from ._errors import LogError
 from ._gen.log_service_pb2 import ConsumeRequest, ConsumeResponse
-from ._partitions import Layout, has_grown
+from ._partitions import Layout, has_grown, partition_name
 
 CONSUME = "LogService/Consume"
 
@@ -40,8 +40,7 @@ class Selection:
         only = self.partition
         try:
             response = await consume(self.request(self.topic, cursor.topic_id, last_records=0))
-            is_own = response.topic_id == cursor.topic_id + 1 + response.partition
-            is_same = response.HasField("partition") and is_own
+            is_same = response.HasField("partition") and response.topic_id != cursor.topic_id
             only = response.partition if only is None else only
         except LogError as error:
             if has_grown(error):
@@ -52,6 +51,20 @@ class Selection:
         if not is_same:
             raise self._replaced()
         return only
+
+    def partition_after(self, grown: Layout) -> int | None:
+        """Return the only selected partition of a topic that has grown, if there is one."""
+        if self.partition is None and grown.is_by_key and not self.is_prefix:
+            return grown.partition_of(self.key, None)
+        return self.partition
+
+    async def check_before_split(self, cursor: Cursor, consume: Consume) -> None:
+        """Ask a child whether the cursor of a topic that had one partition lies before the split.
+
+        Partition 0 has kept that topic's ID, and its later cursors must not be extended.
+        """
+        child = partition_name(self.topic, 1)
+        await consume(self.request(child, 0, cursor=format_cursor(cursor), max_records=1))
 
     def refuse_single(self, cursor: Cursor, layout: Layout) -> LogError:
         """Return the error for the cursor of one partition in a read of several."""

@@ -681,8 +681,9 @@ class Topic[V = Any](TopicHandle[V]):
     def add_partitions(self, total: int, *, partitioning: Literal["client"] | None = None) -> None:
         """Raise the number of partitions to `total`, unless the topic has that many.
 
-        A topic with one partition needs `partitioning="client"`, and one that is partitioned by key
-        cannot grow. Later records of a key may go to another partition than its earlier ones.
+        A topic that is partitioned by key is split, so `total` must be a multiple of the present
+        number. So is one with a single partition, unless you pass `partitioning="client"`. In a
+        topic that is partitioned by client, later records of a key may go to another partition.
         """
         self._client.call(self._admin.add_partitions(total, partitioning)).result()
 

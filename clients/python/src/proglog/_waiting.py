@@ -127,6 +127,8 @@ class Waiting:
 
     def _entry(self, one: pb.AsideRecord | pb.DelayedRecord) -> dict[str, Any]:
         record = Record(one.record, one.partition) if one.HasField("record") else None
+        if record is not None and one.identity:
+            record._original_partition = int(one.identity.partition("-")[0])
         typed([record], self._codec)
         return {"offset": one.offset, "partition": one.partition, "record": record}
 

@@ -242,7 +242,8 @@ class Worker:
             staging, canceled = Staging(self._transport), threading.Event()
             shared = lease.lost, lease.source, self._group, canceled, staging, lease.max_attempts
             records: list[Delivery] = [
-                Delivery(one.record, partition, one.attempt, *shared) for one in received
+                Delivery(one.record, partition, one.attempt, *shared, lease.inherited)
+                for one in received
             ]
             attempt = Attempt(typed(records, self._codec), lease.has_total_order, staging)
             error = await self._call(attempt, lease)

@@ -627,8 +627,9 @@ class Topic[V = Any](TopicHandle[V]):
     ) -> None:
         """Raise the number of partitions to `total`, unless the topic has that many.
 
-        A topic with one partition needs `partitioning="client"`, and one that is partitioned by key
-        cannot grow. Later records of a key may go to another partition than its earlier ones.
+        A topic that is partitioned by key is split, so `total` must be a multiple of the present
+        number. So is one with a single partition, unless you pass `partitioning="client"`. In a
+        topic that is partitioned by client, later records of a key may go to another partition.
         """
         await self._client.call_async(self._admin.add_partitions(total, partitioning))
 

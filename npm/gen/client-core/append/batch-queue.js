@@ -144,9 +144,9 @@ export class BatchQueue {
         this.#resetRetries();
         return { refused, unknown, missing: sent.filter((batch) => !unknown.includes(batch)) };
     }
-    /** A server that refuses the oldest batch of a stream may still append those behind it. */
+    /** A server that refuses the oldest batch of a stream may still append those behind it, unless the topic has grown. */
     #markBehind(failure) {
-        if (isRefusal(failure))
+        if (isRefusal(failure) && !("grownFrom" in failure.metadata))
             this.producer.markUnknown(1, this.#sentCount);
     }
     #resetRetries() {
@@ -158,7 +158,7 @@ export class BatchQueue {
  * True if a topic that has grown has found that no attempt has appended the oldest batch. None can have appended a later batch
  * either, whose sequence number is higher.
  */
-export function isNeverStored({ metadata, mayBeDone }) {
+function isNeverStored({ metadata, mayBeDone }) {
     return metadata["stored"] === "no" && !mayBeDone;
 }
 /** True when the server has refused one batch of a stream, and not only ended the stream at one. */

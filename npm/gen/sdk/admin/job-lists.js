@@ -2,7 +2,7 @@
 /** Lists dead letters and waiting jobs. These calls use the binary encoding, so that their records are decoded like all others. */
 import { ByteWriter, EMPTY_BYTES } from "../../base/bytes.js";
 import { ConsumedRecord } from "../../client-core/consumed-record.js";
-import { contentsOf, FieldCursor, numberIn } from "../../client-core/wire.js";
+import { contentsOf, FieldCursor, numberIn, textIn } from "../../client-core/wire.js";
 import { Received } from "../values/values.js";
 const PAGE_SIZE = 1_000;
 /** Returns the encoded items of a list. The three methods use the same tags for the fields that they share. @throws {LogError} */
@@ -27,13 +27,12 @@ export async function listJobs(calls, method, { topic, group }, limit) {
     return items;
 }
 export function decodeLetter(message) {
-    const textIn = (tag) => new TextDecoder().decode(contentsOf(message, tag)[0]);
     const failTime = timeIn(message, /* ASIDE_RECORD_FAIL_TIME_UNIX_US_TAG */ 0x30);
-    const member = textIn(/* ASIDE_RECORD_MEMBER_TAG */ 0x3a);
+    const member = textIn(message, /* ASIDE_RECORD_MEMBER_TAG */ 0x3a);
     return {
-        ...decodeRecord(message),
+        ...decodeRecord(message, /* ASIDE_RECORD_IDENTITY_TAG */ 0x52),
         attempts: numberIn(message, /* ASIDE_RECORD_ATTEMPTS_TAG */ 0x10),
-        reason: textIn(/* ASIDE_RECORD_REASON_TAG */ 0x1a),
+        reason: textIn(message, /* ASIDE_RECORD_REASON_TAG */ 0x1a),
         ...(failTime.getTime() > 0 && { failTime }),
         ...(member !== "" && { member }),
     };
@@ -43,14 +42,14 @@ export function decodeRetrying(message) {
 }
 export function decodeDelayed(message) {
     return {
-        ...decodeRecord(message),
+        ...decodeRecord(message, /* DELAYED_RECORD_IDENTITY_TAG */ 0x32),
         dueTime: timeIn(message, /* DELAYED_RECORD_DUE_TIME_UNIX_US_TAG */ 0x10),
     };
 }
 function timeIn(message, tag) {
     return new Date(Math.ceil(numberIn(message, tag) / 1_000));
 }
-function decodeRecord(message) {
+function decodeRecord(message, identityTag) {
     const field = new FieldCursor();
     field.reset(message);
     let partition;
@@ -62,6 +61,9 @@ function decodeRecord(message) {
         consumed.decode(bytes, 0, bytes.length);
         return new Received(consumed, partition);
     });
+    const origin = Number.parseInt(textIn(message, identityTag), 10);
+    if (record && origin < (partition ?? 0))
+        record.originalPartition = origin;
     return {
         offset: numberIn(message, /* ASIDE_RECORD_OFFSET_TAG */ 0x08),
         ...(partition !== undefined && { partition }),

@@ -183,6 +183,7 @@ export function decodeTopicDetails({ topic, status, partitions = [] }) {
 }
 function decodeStatus(status) {
     const { firstOffset, nextOffset, diskBytes, lastAppendTimeUnixUs, deduplication, keyErasure } = status;
+    const { split } = status;
     const { shortenedWindow } = (deduplication ?? {});
     return {
         firstOffset: countOf(firstOffset),
@@ -191,6 +192,17 @@ function decodeStatus(status) {
         lastAppendTime: timeOfUs(lastAppendTimeUnixUs),
         shortenedDeduplicationWindow: shortenedWindow === undefined ? undefined : decodeDuration(shortenedWindow),
         ...(keyErasure !== undefined && { keyErasure: decodeErasure(keyErasure) }),
+        ...(split !== undefined && { split: decodeSplit(split) }),
+    };
+}
+function decodeSplit({ pruning, awaitedOutcomes, replicas = [] }) {
+    const sizes = replicas.map(({ pendingBytes }) => pendingBytes);
+    return {
+        isPruning: pruning === true,
+        awaitedOutcomes: countOf(awaitedOutcomes),
+        pendingBytes: sizes.includes(undefined)
+            ? undefined
+            : sizes.reduce((sum, size) => sum + countOf(size), 0),
     };
 }
 function decodeErasure(json) {

@@ -100,6 +100,17 @@ export interface LogStatus {
     readonly shortenedDeduplicationWindow: number | undefined;
     /** Present once a tombstone erases a key of the topic, or if `eraseDeletedKeys` is true. */
     readonly keyErasure?: KeyErasure;
+    /** Present until the partition's last split has finished. */
+    readonly split?: SplitProgress;
+}
+/** What remains to be done for the split of a partition, which serves requests meanwhile. */
+export interface SplitProgress {
+    /** The partition is dropping the jobs of other partitions. Deliveries wait for this. */
+    readonly isPruning: boolean;
+    /** The jobs and transactions that were running at the split, and whose outcomes have not reached all partitions. */
+    readonly awaitedOutcomes: number;
+    /** The size of the files that all replicas have yet to rewrite. Undefined if one of them has not reported it. */
+    readonly pendingBytes: number | undefined;
 }
 /** What remains of the deleted keys. No file has any if `waitingFor` is `"nothing"` and `rewritingServers` is empty. */
 export interface KeyErasure {

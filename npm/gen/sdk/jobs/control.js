@@ -90,16 +90,7 @@ export function reschedule(call, group, job) {
         requestId: randomId(),
     });
 }
-async function send(call, method, job, fields) {
-    const status = decodeStatus(await request(call, method, job, fields));
-    if (status.blockedBy === undefined || "wait" in fields)
-        return status;
-    // The server names the blocking job by the offset of its delivery, which differs if it was delayed.
-    const blocking = await request(call, "GetJob", status.blockedBy, { group: fields["group"] });
-    const offset = countOf(blocking["originalOffset"] ?? blocking["offset"]);
-    return { ...status, blockedBy: jobId({ partition: countOf(blocking["partition"]), offset }) };
-}
-async function request({ log, sender, signal }, method, job, fields) {
+async function send({ log, sender, signal }, method, job, fields) {
     const { partition, offset, timeUs } = placeOf(job);
     const { name } = sender.topic;
     const body = { ...fields, offset: `${offset}`, appendTimeUnixUs: `${timeUs}` };
@@ -110,7 +101,7 @@ async function request({ log, sender, signal }, method, job, fields) {
             throw error;
         return ask(partitionName(name, 0));
     });
-    return response["job"];
+    return decodeStatus(response["job"]);
 }
 function decodeStatus(job) {
     const wordOf = (field, prefix) => job[field]?.slice(prefix.length).toLowerCase().replaceAll("_", "-");
@@ -124,7 +115,7 @@ function decodeStatus(job) {
         failTime: timeOfUs(job["failTimeUnixUs"]),
         member: job["member"] || undefined,
         dueTime: timeOfUs(job["dueTimeUnixUs"]),
-        blockedBy: "blockingOffset" in job ? jobId(blocking) : undefined,
+        blockedBy: "blockingOffset" in job ? job["blockingJob"] || jobId(blocking) : undefined,
         unknownCause: state === "unknown" ? wordOf("unknownCause", "UNKNOWN_CAUSE_") : undefined,
     };
 }

@@ -43,7 +43,7 @@ export function placeOf(job) {
     if (job?.offset === undefined)
         throw invalid(job, "a job", "the result of append, or its ID");
     const { time, isDuplicate } = job;
-    const partition = job.originalPartition ?? job.partition;
+    const partition = job.originalPartition ?? job.record?.originalPartition ?? job.partition;
     const offset = job.originalOffset ?? job.record?.originalOffset ?? job.offset;
     // A result that was stored as JSON has its time as text.
     const timeMs = isDuplicate ? 0 : new Date(originalTimeOf(job) ?? time ?? 0).getTime();

@@ -11,6 +11,7 @@ export type JobRef = string | {
     readonly originalPartition?: number | undefined;
     readonly record?: {
         readonly originalOffset?: number | undefined;
+        readonly originalPartition?: number | undefined;
     } | undefined;
     readonly time?: Date | undefined;
     readonly isDuplicate?: boolean | undefined;

@@ -4,7 +4,7 @@ import { ByteWriter } from "../../base/bytes.js";
 import { earlierIdOf, formatCursor, parseCursor } from "../../base/cursor.js";
 import { partitionName, partitionWithId } from "../../base/partitions.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
-import { read } from "../../client-core/reader.js";
+import { encodeSelection, read } from "../../client-core/reader.js";
 import { invalid } from "../input.js";
 import { LogError } from "../log-error.js";
 import { partitionRequired } from "../partition-errors.js";
@@ -25,7 +25,7 @@ export async function checkCursor(reading, cursor) {
     const probe = { ...reading, topicId: cursor.topicId, start: { lastRecords: 0 } };
     try {
         for await (const { partition } of read(probe)) {
-            if (partition !== undefined)
+            if (partition !== undefined && partition < cursor.positions.length)
                 return { isByKey: true, isKeyed: true };
             break;
         }
@@ -45,8 +45,11 @@ export async function checkCursor(reading, cursor) {
  * A topic that had one partition shares its first ID with partition 0. A cursor of that partition must not be extended if it
  * lies beyond the split, which a child can tell.
  */
-export async function checkBeforeSplit(log, { topic, signal }, cursor) {
+export async function checkBeforeSplit(log, { selection, signal, topic }, cursor) {
     const request = new ByteWriter().u8(/* CONSUME_REQUEST_TOPIC_TAG */ 0x0a).text(partitionName(topic, 1));
+    // The caller may be allowed to read only these keys.
+    if (selection)
+        encodeSelection(request, selection);
     request.varint(/* CONSUME_REQUEST_CURSOR_NUMBER */ 17 * 8 + 2).text(formatCursor(cursor));
     const body = request.u8(/* CONSUME_REQUEST_MAX_RECORDS_TAG */ 0x38).varint(1).finish();
     await retrier(log, signal)(() => log.calls.call("LogService/Consume", body, signal));

@@ -27,9 +27,10 @@ export async function* readPartitions(log, reading, options, required) {
         if (!grown)
             throw thrown;
         const isSaved = required === undefined && progress.from === options.from;
-        if (isSaved && cursor.positions.length === 1 && layoutOf(thrown.metadata).isByKey)
+        const isAfterSplit = layoutOf(thrown.metadata).isByKey;
+        if (isSaved && isAfterSplit && cursor.positions.length === 1)
             await checkBeforeSplit(log, reading, cursor);
-        yield* readPartitions(log, reading, { ...options, from: formatCursor(grown) });
+        yield* readPartitions(log, { ...reading, isAfterSplit }, { ...options, from: formatCursor(grown) });
     }
 }
 /** @param progress the options of the read; see {@link logRecords} */
@@ -105,6 +106,7 @@ async function* merged({ calls }, reading, layout, selected) {
         ...selected,
         ...(selection && { selection }),
         follows: reading.end === undefined,
+        isAfterSplit: reading.isAfterSplit,
         isPastEnd: until && ((record) => isPast(record, until)),
         reportsProgress: true,
         calls: {

@@ -127,7 +127,7 @@ class PartitionStatus(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., status: _Optional[_Union[TopicStatus, _Mapping]] = ..., error: _Optional[str] = ..., settings_differ: _Optional[bool] = ...) -> None: ...
 
 class TopicStatus(_message.Message):
-    __slots__ = ("first_offset", "next_offset", "disk_bytes", "last_append_time_unix_us", "leader", "compaction", "deduplication", "has_archived_name", "archive_verification", "open_transactions", "key_erasure")
+    __slots__ = ("first_offset", "next_offset", "disk_bytes", "last_append_time_unix_us", "leader", "compaction", "deduplication", "has_archived_name", "archive_verification", "open_transactions", "key_erasure", "split")
     FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
     NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
     DISK_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -139,6 +139,7 @@ class TopicStatus(_message.Message):
     ARCHIVE_VERIFICATION_FIELD_NUMBER: _ClassVar[int]
     OPEN_TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
     KEY_ERASURE_FIELD_NUMBER: _ClassVar[int]
+    SPLIT_FIELD_NUMBER: _ClassVar[int]
     first_offset: int
     next_offset: int
     disk_bytes: int
@@ -150,7 +151,26 @@ class TopicStatus(_message.Message):
     archive_verification: ArchiveVerification
     open_transactions: TransactionSummary
     key_erasure: KeyErasureStatus
-    def __init__(self, first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., last_append_time_unix_us: _Optional[int] = ..., leader: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ..., compaction: _Optional[_Union[CompactionStatus, _Mapping]] = ..., deduplication: _Optional[_Union[DeduplicationStatus, _Mapping]] = ..., has_archived_name: _Optional[bool] = ..., archive_verification: _Optional[_Union[ArchiveVerification, _Mapping]] = ..., open_transactions: _Optional[_Union[TransactionSummary, _Mapping]] = ..., key_erasure: _Optional[_Union[KeyErasureStatus, _Mapping]] = ...) -> None: ...
+    split: SplitStatus
+    def __init__(self, first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., last_append_time_unix_us: _Optional[int] = ..., leader: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ..., compaction: _Optional[_Union[CompactionStatus, _Mapping]] = ..., deduplication: _Optional[_Union[DeduplicationStatus, _Mapping]] = ..., has_archived_name: _Optional[bool] = ..., archive_verification: _Optional[_Union[ArchiveVerification, _Mapping]] = ..., open_transactions: _Optional[_Union[TransactionSummary, _Mapping]] = ..., key_erasure: _Optional[_Union[KeyErasureStatus, _Mapping]] = ..., split: _Optional[_Union[SplitStatus, _Mapping]] = ...) -> None: ...
+
+class SplitStatus(_message.Message):
+    __slots__ = ("pruning", "awaited_outcomes", "replicas")
+    PRUNING_FIELD_NUMBER: _ClassVar[int]
+    AWAITED_OUTCOMES_FIELD_NUMBER: _ClassVar[int]
+    REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    pruning: bool
+    awaited_outcomes: int
+    replicas: _containers.RepeatedCompositeFieldContainer[SplitReplica]
+    def __init__(self, pruning: _Optional[bool] = ..., awaited_outcomes: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[SplitReplica, _Mapping]]] = ...) -> None: ...
+
+class SplitReplica(_message.Message):
+    __slots__ = ("server_id", "pending_bytes")
+    SERVER_ID_FIELD_NUMBER: _ClassVar[int]
+    PENDING_BYTES_FIELD_NUMBER: _ClassVar[int]
+    server_id: str
+    pending_bytes: int
+    def __init__(self, server_id: _Optional[str] = ..., pending_bytes: _Optional[int] = ...) -> None: ...
 
 class KeyErasureStatus(_message.Message):
     __slots__ = ("erased_offset", "waiting_tombstones", "waiting_for", "due_time_unix_us", "rewriting_servers", "unfinished_jobs", "keeps_tombstones")
