@@ -9,8 +9,9 @@
 
 import { ProglogError } from "../base/errors.ts";
 import { forEachOf } from "../base/for-each.ts";
-import { ownIdOf } from "../base/generations.ts";
+import { hasSplit, ownIdOf } from "../base/generations.ts";
 import { partitionName } from "../base/partitions.ts";
+import { printTime } from "../base/units.ts";
 import { partitionSourcePrefix } from "../topics/state/restore-point.ts";
 import { planAtCut } from "./cuts/cut-plan.ts";
 import type { ArchivedState } from "./format/heads.ts";
@@ -33,6 +34,8 @@ import { RecordTransfer } from "./restoring/record-transfer.ts";
 import { headDamageOf, type RestorePlan, RestorePlanner } from "./restoring/restore-plan.ts";
 import { partitionedSourceOf } from "./restoring/restore-source.ts";
 import { type AlignedState, SharedState, withPartitionCount } from "./restoring/shared-state.ts";
+import { SplitFamily } from "./restoring/split-family.ts";
+import { withLineageOf, withSplits } from "./restoring/split-plans.ts";
 import { NOTHING_RESTORED } from "./restoring/transaction-cuts.ts";
 import type { ArchiveStore } from "./stores/store.ts";
 
@@ -52,7 +55,7 @@ export interface PartitionedTarget {
 interface PartitionOptions extends RestoreOptions {
   /** Restores only these partitions, which must be below the count. The others stay unavailable. */
   readonly only?: readonly number[] | undefined;
-  /** Partitions without a complete backup become empty ones. */
+  /** Partitions without a complete backup become empty ones, unless a parent has one from before their split. */
   readonly allowsMissing?: boolean;
 }
 
@@ -67,6 +70,10 @@ export interface AlignedPartition extends RestoredPartition, Omit<AlignedState, 
 interface FoundPartition {
   readonly partition: number;
   readonly archive: PartitionArchive;
+  /** Undefined unless the topic has split. */
+  readonly family: SplitFamily | undefined;
+  /** The partition has no complete backup, so `archive` and `planner` are those of an ancestor. */
+  readonly isInherited: boolean;
   /** Both are undefined for a missing partition. */
   readonly planner: RestorePlanner | undefined;
   readonly plan: RestorePlan | undefined;
@@ -102,15 +109,21 @@ export async function restorePartitions(
   const endings: (() => Promise<void>)[] = [];
   const finishings: (() => Promise<void>)[] = [];
   await forEachOf(found, CONCURRENT_PARTITIONS_MAX, async (one) => {
-    const { partition, archive, planner, plan: own = emptyPlan(shared.empty) } = one;
+    const { partition, archive, planner } = one;
+    const own =
+      one.plan ?? emptyPlan(withLineageOf(shared.empty, states[0] ?? topic.state, partition));
     const { state: aligned, ...changes } = shared.align(withCount(own.state));
     const state = named(aligned);
     const plan = { ...own, source: partitionSourcePrefix(source, partition) + own.source };
     const newestTimeUs = planner?.newestUs ?? state.timeUs;
     const steps =
       name === topic.name ? underSameName(stepsOf(partition), state) : stepsOf(partition);
-    const planned = { name: partitionName(name, partition), archive, plan, newestTimeUs };
-    const transfer = new RecordTransfer(planned, steps, options);
+    const planned = { archive, family: planner?.family, plan, newestTimeUs };
+    const transfer = new RecordTransfer(
+      { ...planned, name: partitionName(name, partition) },
+      steps,
+      options,
+    );
     await transfer.send();
     const origin = {
       partition,
@@ -148,16 +161,23 @@ async function planPartitions(
       topic.clusterId,
       ownIdOf(topic.topicId, topic.generations, partition),
     );
-    const planner = RestorePlanner.of(archive, { undoesDeletions });
-    const damage = planner === undefined && !allowsMissing && (await headDamageOf(archive));
+    const own = RestorePlanner.of(archive, { undoesDeletions, layout: topic });
+    const damage = own === undefined && !allowsMissing && (await headDamageOf(archive));
     if (damage) throw damage;
-    opened.push({ partition, archive, planner });
+    const { generations = [], partitionCount = 1 } = topic;
+    const family = hasSplit(generations)
+      ? new SplitFamily(archive, generations, partition, partitionCount)
+      : undefined;
+    const planner = own ?? (await RestorePlanner.ofAncestor(family, { undoesDeletions }));
+    const isInherited = planner !== own;
+    opened.push({ partition, archive: planner?.archive ?? archive, family, isInherited, planner });
   }
-  const missing = opened
-    .filter(({ planner }) => planner === undefined)
-    .map(({ partition }) => partition);
-  if (opened.length === 0 || (missing.length > 0 && !allowsMissing))
-    throw incomplete(store, topic, missing);
+  const missing = opened.filter(isMissing);
+  if (opened.length === 0 || (missing.length > 0 && !allowsMissing)) {
+    const isInherited = missing.length > 0 && missing.every((one) => one.isInherited);
+    const numbers = missing.map(({ partition }) => partition);
+    throw incomplete(store, topic, numbers, isInherited ? SPLIT_SINCE : "");
+  }
   const planners = opened.flatMap(({ planner }) => planner ?? []);
   const last = planners.at(-1);
   const found: FoundPartition[] = [];
@@ -171,7 +191,22 @@ async function planPartitions(
     if (planner !== undefined && plan?.flaw !== undefined)
       throw await planner.refusal(plan.flaw, untilUs, planners);
   }
-  return found;
+  return found.map((one) => ({ ...one, plan: fittedPlan(one) }));
+}
+
+const SPLIT_SINCE = ". It has their records only up to the last backup before the topic was split";
+
+/** A child lacks no more than its parent if that has no backup from after the split either. */
+function isMissing({ archive, planner }: Omit<FoundPartition, "plan">): boolean {
+  return planner === undefined || planner.newestUs !== archive.head?.state?.timeUs;
+}
+
+function fittedPlan({ archive, family, isInherited, planner, plan }: FoundPartition) {
+  if (plan === undefined || planner === undefined) return undefined;
+  const fitted = withSplits(plan, family, archive.head);
+  if (!isInherited) return fitted;
+  const note = `has no backup of its own, and lacks everything after ${printTime(planner.newestUs)}, when its parent was last saved before the split`;
+  return { ...fitted, notes: [...fitted.notes, note] };
 }
 
 /** Without any complete backup, even the settings of the topic are unknown. */
@@ -198,6 +233,7 @@ function incomplete(
   store: ArchiveStore,
   { name: topic, partitionCount }: WholeTopic,
   missing: readonly number[],
+  addition = "",
 ): ProglogError {
   const why =
     partitionCount === undefined
@@ -205,7 +241,7 @@ function incomplete(
       : `the archive has no complete backup of ${printPartitions(missing)} (the topic has ${partitionCount})`;
   return new ProglogError(
     "ARCHIVE_INCOMPLETE",
-    `Cannot restore topic "${topic}" from ${store.name}: ${why}`,
+    `Cannot restore topic "${topic}" from ${store.name}: ${why}${addition}`,
     {
       metadata: { topic, missingPartitions: missing.join(",") },
     },

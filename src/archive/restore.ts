@@ -15,6 +15,8 @@ import {
 } from "./restoring/record-transfer.ts";
 import { headDamageOf, RestorePlanner } from "./restoring/restore-plan.ts";
 import { withPartitionCount } from "./restoring/shared-state.ts";
+import type { RestoredLayout } from "./restoring/split-family.ts";
+import { withSplits } from "./restoring/split-plans.ts";
 import type { ArchiveStore } from "./stores/store.ts";
 
 export type { RestoredPartition, RestoreSteps };
@@ -45,16 +47,22 @@ export interface RestoreOptions extends TransferOptions {
  */
 export async function restoreTopic(
   store: ArchiveStore,
-  topic: Pick<ArchivedTopic, "clusterId" | "topicId" | "name">,
+  topic: Pick<ArchivedTopic, "clusterId" | "topicId" | "name"> &
+    Pick<RestoredLayout, "generations">,
   target: RestoreTarget,
   options: RestoreOptions = {},
 ): Promise<RestoredPartition> {
   const { name = topic.name, untilUs, mayBeInexact = false } = options;
   const archive = await PartitionArchive.openToRestore(store, topic.clusterId, topic.topicId);
-  const planner = RestorePlanner.of(archive, options);
+  const planner = RestorePlanner.of(archive, {
+    ...options,
+    layout: { generations: topic.generations },
+  });
   if (planner === undefined) throw (await headDamageOf(archive)) ?? incomplete(store, topic.name);
   const planOwn = () => planner.plan(untilUs, mayBeInexact);
-  const plan = await (options.cut ? planAtCut(planner, options.cut, options, planOwn) : planOwn());
+  const found = await (options.cut ? planAtCut(planner, options.cut, options, planOwn) : planOwn());
+  const { family } = planner;
+  const plan = withSplits(found, family, archive.head);
   const { flaw } = plan;
   const own = archive.head?.generations ? withPartitionCount(topic, plan.state, 1) : plan.state;
   const state = name === topic.name ? own : forAnotherName(own);
@@ -62,7 +70,7 @@ export async function restoreTopic(
   await options.confirm?.([{ archive, plan }]);
   options.progress?.expect(new Map([[name, 1]]));
   await target.begin(name, state);
-  const planned = { name, archive, plan, newestTimeUs: planner.newestUs };
+  const planned = { name, archive, family, plan, newestTimeUs: planner.newestUs };
   const steps = name === topic.name ? underSameName(target, state) : target;
   const transfer = new RecordTransfer(planned, steps, options);
   await transfer.send();

@@ -10,8 +10,10 @@ import {
   hasRemovedRecords,
   type RecordBlock,
 } from "../storage/record-block.ts";
+import { splitCountOf } from "../topics/state/splits.ts";
 import { firstRemoved, orderOf, supersededTo, withRange } from "./format/compacted-ranges.ts";
 import { damagedObject } from "./format/damaged-objects.ts";
+import { countAt, withDivision } from "./format/divisions.ts";
 import {
   type ArchivedPart,
   type ArchivedRecords,
@@ -96,7 +98,7 @@ export async function backUpTopic(
   { verifiesAll = false, withoutList = false, onReadBack = () => {} }: BackupOptions = {},
 ): Promise<BackedUpPartition> {
   let uploadedBytes = 0;
-  const { clusterId, topicId, name, partitionCount, timeUs } = await source.capture();
+  const { clusterId, topicId, name, timeUs } = await source.capture();
   const retentionMs = typeof retention === "number" ? retention : (await retention(clusterId)).ms;
   const open = () => PartitionArchive.openToWrite(store, clusterId, topicId);
   let fault: string | undefined;
@@ -157,7 +159,7 @@ export async function backUpTopic(
       const { startOffset } = captured;
       return {
         name,
-        partitionCount,
+        partitionCount: captured.partitionCount,
         clusterId,
         topicId,
         startOffset,
@@ -267,15 +269,14 @@ export class Upload {
       isNew ||= more === undefined;
       records = more ?? { ...NO_RECORDS, life };
       if (more === undefined) continue;
-      if (endOf(records) === nextOffset && !isCompactedPast(records, nextOffset)) break;
+      if (endOf(records) === nextOffset && !this.#isOutdatedBy(records)) break;
       // So that a run that is interrupted goes on here.
       const begun = isNew ? { ...head, renewal: records } : { ...head, ...onlyRecords(records) };
       if (!(await this.#archive.commit(begun))) return false;
       parts += 1;
       if (parts >= partsMax) return false;
     }
-    // The captured state lacks the records that superseded some of its own: a later one has to be saved.
-    if (isCompactedPast(records, nextOffset)) return false;
+    if (this.#isOutdatedBy(records)) return false;
     if (this.#isSaved(records)) return true;
     const { parts, damaged } = await mergedParts(this.#archive, records.parts, this.#source);
     const { timeUs, topicsMade, transactions, sizes, state: bytes } = this.#captured;
@@ -299,7 +300,15 @@ export class Upload {
     await tryToRepair(this.#archive, this.#source, [damaged], UNLIMITED);
     // The repair may have needed a renewal, or have read records that later ones supersede.
     const repaired = this.#archive.head ?? head;
-    return repaired.renewal === undefined && !isCompactedPast(repaired, nextOffset);
+    return repaired.renewal === undefined && !this.#isOutdatedBy(repaired);
+  }
+
+  /** True if a later compaction or split has removed records of the captured state, so that a later one has to be saved. */
+  #isOutdatedBy(records: ArchivedRecords): boolean {
+    const { state, nextOffset } = this.#captured;
+    if (isCompactedPast(records, nextOffset)) return true;
+    const count = countAt(records.divisions, nextOffset - 1);
+    return count > 0 && count > splitCountOf(orderOf(state, nextOffset).lineage);
   }
 
   /** True when the newest head says the same. A later time is news: it proves that nothing was appended until then. */
@@ -342,7 +351,7 @@ export class Upload {
     const { nextOffset } = this.#captured;
     const offsets = nextOffset - first + this.#doneOffsets;
     const draft = new PartDraft();
-    let { marksBefore, life, compacted } = records;
+    let { marksBefore, life, compacted, divisions } = records;
     const isFirst = records.parts.length === 0;
     let read = isFirst ? readAt(this.#captured) : records.read;
     const former = this.#formerPart(first, life);
@@ -373,10 +382,12 @@ export class Upload {
     }
     this.#doneOffsets += end - first;
     if (sparse !== undefined) {
-      // After the blocks were read: compaction may have advanced since this upload began.
+      // After the blocks were read: compaction may have advanced since this upload began, or the partition may have split.
       const now = await this.#source.capture();
       const removed = firstRemoved(decodeBlock(sparse));
-      const rangeEnd = supersededTo(orderOf(now.state, now.nextOffset), removed);
+      const order = orderOf(now.state, now.nextOffset);
+      const rangeEnd = supersededTo(order, removed);
+      divisions = withDivision(divisions, removed, order.lineage);
       if (removed < rangeEnd) compacted = withRange(compacted, [removed, rangeEnd]);
     }
     const isKept =
@@ -385,7 +396,7 @@ export class Upload {
       (sparse === undefined || (await draft.digest()) === former.sha256);
     const part = isKept ? former : await this.#archive.putPart(draft, { first, end });
     if (!isKept) this.uploadedBytes += part.bytes;
-    return { parts: [...records.parts, part], marksBefore, life, compacted, read };
+    return { parts: [...records.parts, part], marksBefore, life, compacted, divisions, read };
   }
 
   /**
@@ -434,8 +445,8 @@ function emptyHead(captured: CapturedPartition): ArchiveHead {
 }
 
 function onlyRecords(records: ArchivedRecords): ArchivedRecords {
-  const { parts, marksBefore, life, compacted, read } = records;
-  return { parts, marksBefore, life, compacted, read };
+  const { parts, marksBefore, life, compacted, divisions, read } = records;
+  return { parts, marksBefore, life, compacted, divisions, read };
 }
 
 /** True when records from `offset` on may have superseded earlier ones before those were read. */

@@ -29,6 +29,15 @@ export function ownIdOf(topicId: number, generations: Generations, partition: nu
   return partitionCount === 1 ? id : partitionIdOf(id, partition);
 }
 
+/** The ID of the partition from which a split has made the one with this ID; undefined if no split has. */
+export function parentIdOf(partitionId: number, generations: Generations): number | undefined {
+  const at = generations?.findLastIndex(({ id }) => id < partitionId) ?? -1;
+  const [before, own] = [generations?.[at - 1], generations?.[at]];
+  if (before === undefined || own?.isSplit !== true) return undefined;
+  const partition = partitionId - partitionIdOf(own.id, 0);
+  return ownIdOf(own.id, generations, partition % before.partitionCount);
+}
+
 /** All IDs that a topic has had. */
 export function topicIdsOf(topicId: number, generations: Generations): number[] {
   return generations?.map(({ id }) => id) ?? [topicId];

@@ -1,6 +1,7 @@
 import { mayDo } from "../access/caller.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import { encodeWith } from "../base/codec.ts";
+import { hasSplit } from "../base/generations.ts";
 import { topicOfName } from "../base/partitions.ts";
 import type { ArchivedBlock } from "../storage/record-block.ts";
 import { blockRecordCount, decompressedBytesOf } from "../storage/record-block.ts";
@@ -23,8 +24,21 @@ import { fieldError } from "./request-errors.ts";
 /** `topicId` is 0 to accept any topic of that name. */
 type ArchivedTopic = Required<Pick<TopicRequest, "topic" | "topicId">>;
 
-export const CAPTURE_TOPIC = operation(FROM_LEADER, (node, request: ArchivedTopic, caller) =>
-  node.present.backups.capture(request.topic, request.topicId, { caller }),
+interface CaptureRequest extends ArchivedTopic {
+  readonly acceptsSplits?: boolean;
+}
+
+export const CAPTURE_TOPIC = operation(
+  FROM_LEADER,
+  async (node, request: CaptureRequest, caller) => {
+    const captured = await node.present.backups.capture(request.topic, request.topicId, { caller });
+    // An earlier version would save a backup that lacks records without saying so.
+    if (request.acceptsSplits || !hasSplit(captured.generations)) return captured;
+    throw fieldError(
+      "accept_splits",
+      `it must be set, because topic "${topicOfName(captured.name)}" has split. Upgrade the proglog command`,
+    );
+  },
 );
 
 interface BlockRequest extends TopicRequest {

@@ -1,9 +1,11 @@
 /* The consistent cuts of one cluster in an archive (ADR 63): `CLUSTER/cuts/heads/` and `CLUSTER/cuts/states/`. */
 import { codecOf, decodeWith } from "../../base/codec.ts";
+import { parentIdOf } from "../../base/generations.ts";
 import type { CutPartition, TakenCut } from "../../topics/transactions/cut.ts";
 import { ExactRanges } from "../../topics/transactions/ranges.ts";
 import { readHashed } from "../format/hashed-objects.ts";
 import { type ArchivedState, Heads } from "../format/heads.ts";
+import type { ArchivedTopic } from "../format/partition-archive.ts";
 import type { StateObject } from "../format/state-layout.ts";
 import { StateObjects } from "../format/state-objects.ts";
 import type { ArchiveStore } from "../stores/store.ts";
@@ -75,6 +77,13 @@ export class ArchivedCut {
   member(id: number): CutMember | undefined {
     const member = this.#members.get(id);
     return member?.isOptional ? undefined : member;
+  }
+
+  /** The ID under which the cut has a partition. It is that of an ancestor if a later split has made the partition. */
+  idOf({ topicId, generations }: Pick<ArchivedTopic, "topicId" | "generations">): number {
+    const isLater = topicId >= this.stored.nextTopicId && !this.#members.has(topicId);
+    const parentId = isLater ? parentIdOf(topicId, generations) : undefined;
+    return parentId === undefined ? topicId : this.idOf({ topicId: parentId, generations });
   }
 
   wasDeleted(id: number): boolean {

@@ -1,4 +1,5 @@
 import { elementAt, hasReason, type ProglogError } from "../../base/errors.ts";
+import { parentIdOf } from "../../base/generations.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import type { ArchivedTopic } from "../format/partition-archive.ts";
 import type { ArchiveStore } from "../stores/store.ts";
@@ -28,7 +29,7 @@ export function hasTransactions({ state }: Pick<ArchivedTopic, "state">): boolea
 /** Whether transactions had used a partition by the time of its last backup or of the cut. */
 export function isTransactional(cut: ArchivedCut, partition: ArchivedTopic): boolean {
   if (cut.wasDeleted(partition.topicId)) return false;
-  return hasTransactions(partition) || (cut.member(partition.topicId)?.lastUseUs ?? 0) > 0;
+  return hasTransactions(partition) || (cut.member(cut.idOf(partition))?.lastUseUs ?? 0) > 0;
 }
 
 /** The partitions that keep a restore from using a cut, because it lacks their states or the archive lacks their records. */
@@ -39,8 +40,12 @@ export function findUncovered(
   return partitions.filter((partition) => {
     const { topicId, state } = partition;
     if (cut.wasDeleted(topicId)) return false;
-    if (!hasTransactions(partition) && cut.member(topicId) === undefined) return false;
-    return (cut.endOffsetOf(topicId) ?? Number.POSITIVE_INFINITY) > (state?.nextOffset ?? 0);
+    const [id, parentId] = [cut.idOf(partition), parentIdOf(topicId, partition.generations)];
+    // A child without a backup is restored from its parent's, which can reach only a cut before the split.
+    if (state === undefined && parentId !== undefined)
+      return id === topicId && (cut.member(id) ?? cut.member(parentId)) !== undefined;
+    if (!hasTransactions(partition) && cut.member(id) === undefined) return false;
+    return (cut.endOffsetOf(id) ?? Number.POSITIVE_INFINITY) > (state?.nextOffset ?? 0);
   });
 }
 
@@ -90,7 +95,7 @@ export class CutChoice {
       const cut = await this.load(number);
       if (cut === undefined || cut.stored.timeUs > (untilUs ?? cut.stored.timeUs)) continue;
       const lacking = findLacking(cut, query);
-      const captured = partitions.filter(({ topicId }) => cut.member(topicId)?.objects);
+      const captured = partitions.filter((one) => cut.member(cut.idOf(one))?.objects);
       // A cut before the first transaction of all these partitions says nothing about them.
       if (lacking.length === 0) return captured.length > 0 ? cut : undefined;
       if (findUncovered(cut, captured).length < captured.length) this.passed ??= { cut, lacking };

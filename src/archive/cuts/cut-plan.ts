@@ -62,7 +62,7 @@ export async function findInexact(
       partition.clusterId,
       partition.topicId,
     );
-    const planner = RestorePlanner.of(archive, { undoesDeletions });
+    const planner = RestorePlanner.of(archive, { undoesDeletions, layout: partition });
     try {
       if (planner !== undefined)
         await planAtCut(planner, cut, { untilUs }, () => planner.plan(untilUs));
@@ -80,7 +80,7 @@ async function choosePlan(
   { untilUs, mayBeInexact = false }: PlanOptions,
   planOwn: () => Promise<RestorePlan>,
 ): Promise<RestorePlan> {
-  const { topicId, state: newest } = planner.topic;
+  const [topicId, newest] = [cut.idOf(planner.topic), planner.topic.state];
   const { lastUseUs = 0, isQuiet = true } = cut.member(topicId) ?? {};
   const endOffset = cut.endOffsetOf(topicId);
   if (lastUseUs === 0 && newest?.transactions === undefined) {

@@ -6,6 +6,7 @@ import {
   waitingRangeOf,
 } from "../../topics/state/erasure-point.ts";
 import { PartitionState } from "../../topics/state/partition-state.ts";
+import type { Lineage } from "../../topics/state/splits.ts";
 
 /**
  * Compaction, or the erasure of deleted keys, had removed records from `first` on before the archive read them. The records
@@ -48,7 +49,7 @@ export function firstRemoved({ offsets, firstOffset, endOffset }: RecordBlock, f
 }
 
 /** What a captured state says about the order of a topic's records. */
-interface RecordOrder {
+export interface RecordOrder {
   /** In the topic's own compaction, only records below this offset have superseded others. */
   readonly compactedTo: number;
   /** The topic was restored with gaps below `gapEnd`. Any restored record, up to `end`, may have superseded those. */
@@ -69,6 +70,8 @@ interface RecordOrder {
   readonly isRestored: boolean;
   /** Until the next reset, no later record has an earlier time. Undefined: the state cannot be read. */
   readonly lastAppendTimeUs: number | undefined;
+  /** Absent if the partition has not come from a split, or if the state cannot be read. */
+  readonly lineage?: Lineage;
 }
 
 /** Only records below the returned offset have superseded those that are missing from `removed` on. */
@@ -93,6 +96,7 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
     const erased = orphanErasure.id > 0 && { erasureId: orphanErasure.id };
     return {
       ...erased,
+      ...(decoded.lineage && { lineage: decoded.lineage }),
       ...(restore && { inherited: { gapEnd: restore.gapEnd, end: restoredEndMax } }),
       compactedTo,
       marksBefore,

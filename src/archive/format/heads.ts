@@ -8,6 +8,7 @@ import { hashInSteps } from "../stores/hashing.ts";
 import { type ArchiveStore, hasObject, type StoredObject } from "../stores/store.ts";
 import type { CompactedRange } from "./compacted-ranges.ts";
 import { damagedObject, readObject, UNREADABLE, unlessCorrupt } from "./damaged-objects.ts";
+import type { Division } from "./divisions.ts";
 import type { StateLayout } from "./state-layout.ts";
 
 /**
@@ -96,6 +97,8 @@ export interface ArchivedRecords {
   readonly life: number;
   /** In order. They decide up to which offsets the records can be restored exactly. */
   readonly compacted: readonly CompactedRange[];
+  /** Absent unless a split has left gaps in the parts. */
+  readonly divisions?: readonly Division[] | undefined;
   /** Missing when release 0.2.0 wrote the head. */
   readonly read?: RecordsRead | undefined;
 }
@@ -115,6 +118,8 @@ export interface RecordsRead {
   readonly unmarkedEnd?: number;
   /** The replica may still have had removed tombstones from this offset on. Absent if the topic had removed none, or is compacted. */
   readonly tombstonesMark?: number;
+  /** No part has a record that the splits into this number of partitions have made foreign. Absent if there was none. */
+  readonly splitCount?: number;
 }
 
 /** The complete description of a topic's archive. */
@@ -165,6 +170,7 @@ export interface StoredRecords {
   readonly life?: number;
   /** Missing in heads of release 0.2.0. */
   readonly compacted?: readonly CompactedRange[];
+  readonly divisions?: readonly Division[] | undefined;
   readonly read?: RecordsRead | undefined;
 }
 
@@ -207,8 +213,11 @@ export function endOf({ parts }: ArchivedRecords): number | undefined {
   return parts.at(-1)?.end;
 }
 
-/** The format of a partition's head, and the highest one. Each earlier format is a subset of it. Other heads have format 1. */
+/** The format of a partition's head. Each earlier format is a subset of it. Other heads have format 1. */
 export const PARTITION_FORMAT = 7;
+
+/** That of a topic that has split, and the highest one. An earlier version would take the split for an addition of empty partitions. */
+export const SPLIT_FORMAT = 8;
 
 /** An object's time that is further from the time in its head may be that of a copy. */
 const CREDIBLE_MS = 600_000;
@@ -423,7 +432,7 @@ export class Heads<T extends object> {
     if (hash !== (await hashInSteps([body]))) {
       throw damagedObject(this.#store, key, "checksum mismatch");
     }
-    if (Number(format) > PARTITION_FORMAT) throw madeByNewer(`"${key}" in ${this.#store.name}`);
+    if (Number(format) > SPLIT_FORMAT) throw madeByNewer(`"${key}" in ${this.#store.name}`);
     return JSON.parse(new TextDecoder().decode(body));
   }
 

@@ -1,6 +1,6 @@
 import { MalformedBytesError } from "../../base/bytes.ts";
 import { hasReason, type ProglogError } from "../../base/errors.ts";
-import type { Generations } from "../../base/generations.ts";
+import { type Generations, hasSplit } from "../../base/generations.ts";
 import { DAY_MS, HOUR_MS } from "../../base/units.ts";
 import { isCompressedBlock } from "../../storage/record-block.ts";
 import { hashInSteps } from "../stores/hashing.ts";
@@ -33,6 +33,7 @@ import {
   hashOf,
   PARTITION_FORMAT,
   padded,
+  SPLIT_FORMAT,
   type StoredHead,
   type StoredPart,
   type StoredRecords,
@@ -184,7 +185,8 @@ export class PartitionArchive {
   /** @param compactedTo for records that release 0.2.0 archived: how far compaction may have been then */
   async partsOf(records: StoredRecords, compactedTo: () => number): Promise<ArchivedRecords> {
     const { marksBefore, life = 0, read, compacted = assumedRanges(compactedTo()) } = records;
-    return { parts: await this.#lists.load(records), marksBefore, life, compacted, read };
+    const [parts, { divisions }] = [await this.#lists.load(records), records];
+    return { parts, marksBefore, life, compacted, read, ...(divisions && { divisions }) };
   }
 
   /** The parts of `records`, without those of damaged lists. */
@@ -254,7 +256,8 @@ export class PartitionArchive {
       ...(earlier.length > 0 && { earlier }),
       ...(this.hasCompressedBlocks && { compressed: true }),
     };
-    const isFirst = await this.heads.commit(stored, PARTITION_FORMAT);
+    const format = hasSplit(generations) ? SPLIT_FORMAT : PARTITION_FORMAT;
+    const isFirst = await this.heads.commit(stored, format);
     if (isFirst) this.head = { ...head, earlier };
     else await this.#load();
     return isFirst;
@@ -265,8 +268,9 @@ export class PartitionArchive {
     const { newest } = this.heads;
     if (newest?.state === undefined || this.head === undefined || next === undefined) return [];
     const { parts, lists, state } = newest;
-    const { marksBefore, life, compacted } = this.head;
-    const records = { parts, ...(lists && { lists }), marksBefore, life, compacted };
+    const { marksBefore, life, compacted, divisions } = this.head;
+    const optional = { ...(lists && { lists }), ...(divisions && { divisions }) };
+    const records = { parts, ...optional, marksBefore, life, compacted };
     const { nextOffset, timeUs } = state;
     return [{ ...records, nextOffset, timeUs, replacedUs: next.timeUs }];
   }
@@ -559,8 +563,8 @@ class PartLists {
       items = made;
     }
     const [parts = [], ...lists] = levels;
-    const { marksBefore, life, compacted, read } = records;
-    const listed = { parts, ...(lists.length > 0 && { lists }) };
+    const { marksBefore, life, compacted, divisions, read } = records;
+    const listed = { parts, ...(lists.length > 0 && { lists }), ...(divisions && { divisions }) };
     return { ...listed, marksBefore, ...(life > 0 && { life }), compacted, read };
   }
 

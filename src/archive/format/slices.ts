@@ -20,6 +20,8 @@ export interface Slice {
   readonly part: ArchivedPart;
   readonly first: number;
   readonly end: number;
+  /** The archives that have the other records of these offsets, because of a split. Only `readJoined` reads them. */
+  readonly heirs?: readonly { readonly archive: PartReader; readonly slices: readonly Slice[] }[];
 }
 
 /** A block, of which the offsets from `first` to before `end` were asked for. */
@@ -43,7 +45,11 @@ export interface LostRange {
 
 export function within(slices: readonly Slice[], from: number, to: number): Slice[] {
   return slices
-    .map(({ part, first, end }) => ({ part, first: Math.max(first, from), end: Math.min(end, to) }))
+    .map((slice) => ({
+      ...slice,
+      first: Math.max(slice.first, from),
+      end: Math.min(slice.end, to),
+    }))
     .filter(({ first, end }) => first < end);
 }
 

@@ -8,30 +8,38 @@ import { erasingRangeOf } from "../../topics/state/erasure-point.ts";
 import { decodePartitionData } from "../../topics/state/partition-data.ts";
 import type { ArchivedState } from "../format/heads.ts";
 import { readSlices, type SlicedBlock } from "../format/slices.ts";
-import { missedTombstones } from "./missed-tombstones.ts";
+import { missedInHeir, missedTombstones } from "./missed-tombstones.ts";
 import type { LaterTombstone, TombstoneSearch } from "./tombstone-search.ts";
 
 /** Yields the tombstones of one block at a time. @throws ARCHIVE_DAMAGED, and what the store throws */
 export async function* laterTombstones(
   search: TombstoneSearch,
 ): AsyncGenerator<Iterable<LaterTombstone>> {
-  yield* tombstonesIn(search, false);
+  const { family, plan } = search;
+  yield* tombstonesIn(search, plan.life ?? search.archive.head?.life);
+  for (const heir of family?.heirs ?? []) {
+    const archive = await family?.open(heir);
+    if (archive?.head?.state === undefined) continue;
+    yield* missedInHeir(search, archive, erasingEndsOf(archive.head.state).end);
+    yield* tombstonesIn({ ...search, archive }, 0);
+  }
   for (const archive of (await search.openSuccessors?.()) ?? [])
-    yield* tombstonesIn({ ...search, archive }, true);
+    yield* tombstonesIn({ ...search, archive }, undefined);
 }
 
+/** @param ownLife the life of the searched archive that continues the restored records, if one does */
 async function* tombstonesIn(
   search: TombstoneSearch,
-  isSuccessor: boolean,
+  ownLife: number | undefined,
 ): AsyncGenerator<Iterable<LaterTombstone>> {
   const { archive, plan, untilUs = plan.state.timeUs } = search;
   const { head } = archive;
   if (head?.state === undefined) return;
   const { unmarkedEnd, end } = erasingEndsOf(head.state);
-  const { life: ownLife = head.life, endOffset, omitted } = plan;
-  for (let life = isSuccessor ? 0 : ownLife; life <= head.life && end > 0; life += 1) {
+  const { endOffset, omitted } = plan;
+  for (let life = ownLife ?? 0; life <= head.life && end > 0; life += 1) {
     // After a topic has lost its end or was restored, other records have those offsets, and only their times show that they are later.
-    const isOwn = !isSuccessor && life === ownLife;
+    const isOwn = life === ownLife;
     const from = isOwn ? Math.min(endOffset, omitted?.nextFrom(0) ?? endOffset) : 0;
     yield* missedTombstones(search, {
       life,

@@ -1,5 +1,6 @@
 import { elementAt } from "../../base/errors.ts";
-import { type LostRange, type PartReader, readSlices, type Slice } from "../format/slices.ts";
+import type { LostRange, PartReader, Slice } from "../format/slices.ts";
+import { readJoined } from "./joined-slices.ts";
 
 /** Searches archived records by their append times. */
 export class RecordTimes {
@@ -79,6 +80,6 @@ export class RecordTimes {
 
   /** A damaged part counts as a gap, so it matters only if the plan needs its records or their times. */
   read(slices: readonly Slice[], from: number, to: number) {
-    return readSlices(this.#archive, slices, from, to, (lost) => this.lost.push(lost));
+    return readJoined(this.#archive, slices, from, to, (lost) => this.lost.push(lost));
   }
 }

@@ -5,6 +5,7 @@ import { elementAt, type ProglogError } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { sliceBlock } from "../../storage/record-block.ts";
 import type { SummedRange } from "../../storage/record-checksum.ts";
+import type { Lineage } from "../../topics/state/splits.ts";
 import type { RangeVerdict, RestoreProgress } from "../../topics/topics.ts";
 import type { ArchivedState } from "../format/heads.ts";
 import type { PartitionArchive } from "../format/partition-archive.ts";
@@ -13,10 +14,10 @@ import {
   emptyBlock,
   joinEmpty,
   type LostRange,
-  readSlices,
   type SlicedBlock,
   withoutRanges,
 } from "../format/slices.ts";
+import { readJoined } from "./joined-slices.ts";
 import { type DeletionLimits, LaterDeletions } from "./later-deletions.ts";
 import { type ProgressListener, type RestoreStep, SliceMeter } from "./progress.ts";
 import {
@@ -28,6 +29,8 @@ import {
   rangeMismatch,
 } from "./restore-check.ts";
 import type { RestorePlan } from "./restore-plan.ts";
+import { lineageOf, type SplitFamily } from "./split-family.ts";
+import { withoutForeign } from "./split-plans.ts";
 
 /** A topic or a partition that is being restored. All methods may be repeated. */
 export interface RestoreSteps {
@@ -47,6 +50,8 @@ export interface PlannedRestore {
   readonly name: string;
   readonly archive: PartitionArchive;
   readonly plan: RestorePlan;
+  /** That of `archive`, if its topic has split. */
+  readonly family?: SplitFamily | undefined;
   /** When the last backup was captured. */
   readonly newestTimeUs: number;
 }
@@ -109,6 +114,7 @@ export class RecordTransfer {
   readonly #lost = new Map<number, LostRange>();
   readonly #notes: string[];
   readonly #meter: SliceMeter;
+  readonly #lineage: Lineage | undefined;
   readonly #deletions: LaterDeletions | undefined;
   #nextOffset = 0;
   #wasRestored = false;
@@ -124,6 +130,7 @@ export class RecordTransfer {
     this.#options = options;
     this.#notes = [...planned.plan.notes];
     this.#meter = new SliceMeter(planned.plan.slices);
+    this.#lineage = lineageOf(planned.plan.state);
     if (options.undoesDeletions) return;
     const noteDoubt = (why: string) => {
       const note = `may have records of keys that were deleted later, because ${why}`;
@@ -252,9 +259,10 @@ export class RecordTransfer {
       if (!this.#lost.has(lost.end)) this.#lost.set(lost.end, lost);
     };
     const { mayBeInexact } = this.#options;
-    const blocks = readSlices(archive, plan.slices, from, to, mayBeInexact ? onLost : undefined);
+    const blocks = readJoined(archive, plan.slices, from, to, mayBeInexact ? onLost : undefined);
     for await (const archived of blocks) {
-      yield plan.omitted ? withoutRanges(archived, plan.omitted) : archived;
+      const own = withoutForeign(archived, this.#lineage);
+      yield plan.omitted ? withoutRanges(own, plan.omitted) : own;
     }
   }
 

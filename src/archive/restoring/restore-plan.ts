@@ -1,19 +1,17 @@
 import { elementAt, hasReason, ProglogError } from "../../base/errors.ts";
 import { printTime } from "../../base/units.ts";
+import { splitCountOf, splitOffsetOf } from "../../topics/state/splits.ts";
 import type { ExactRanges } from "../../topics/transactions/ranges.ts";
-import { type CompactedRange, firstRemoved, orderOf } from "../format/compacted-ranges.ts";
-import {
-  type ArchivedRecords,
-  type ArchivedState,
-  type ArchiveHead,
-  type StoredHead,
-  stateOf,
-} from "../format/heads.ts";
+import { firstRemoved, orderOf } from "../format/compacted-ranges.ts";
+import { lineageUpTo } from "../format/divisions.ts";
+import { type ArchivedState, type ArchiveHead, type StoredHead, stateOf } from "../format/heads.ts";
 import type { PartitionArchive } from "../format/partition-archive.ts";
 import { emptyBlock, type PartReader, type Slice, within } from "../format/slices.ts";
 import { withLaterErasure } from "./later-erasure.ts";
 import { RecordTimes } from "./record-times.ts";
+import { continued, joined, type RecordView, viewOf, wholeFrom } from "./record-views.ts";
 import { sourceOf } from "./restore-source.ts";
+import { lineageOf, type RestoredLayout, SplitFamily } from "./split-family.ts";
 import {
   AT_CUT,
   cutAt,
@@ -63,7 +61,13 @@ interface PlannerOptions {
   readonly depth?: "records" | "heads";
   /** The restore also needs the records of the keys that were deleted later. */
   readonly undoesDeletions?: boolean | undefined;
+  /** See `SplitFamily.of`. */
+  readonly layout?: RestoredLayout;
 }
+
+/** The flaw of a plan whose state `SplitFamily.fits` refuses. Even an inexact restore cannot use it. */
+export const MISFIT =
+  "its state of that time was saved after a split that the other states precede";
 
 const WITHOUT_RECORDS: PartReader = {
   readPart: async ({ first, end }) => [emptyBlock(first, end)],
@@ -74,18 +78,6 @@ const CLOCK_SKEW_US = 60_000_000;
 
 /** Backups that are tried in the search for one that is exact in all partitions. */
 const TRIED_BACKUPS_MAX = 4;
-
-/** One way to read a topic's records from the archive. */
-interface RecordView {
-  readonly slices: readonly Slice[];
-  readonly compacted: readonly CompactedRange[];
-  readonly marksBefore: number;
-  readonly endOffset: number;
-  /** Tombstones may be missing, and nothing shows whether they have erased the records below this offset. */
-  readonly uncomparedEnd?: number;
-  /** From this offset on, the restore needs none of the records that are missing within the slices. */
-  readonly erasedFrom?: number;
-}
 
 /** A complete backup, and the head that describes it. */
 interface Backup {
@@ -121,12 +113,19 @@ interface Neighbours {
  *
  * The end is found by the append times of the records alone. The time of a head only selects the state: a record that is
  * not in a head may have an earlier time than the head, because it was in flight, or because a clock was ahead.
+ *
+ * The backups of a parent from before a split count as the earliest ones of each child.
  */
 export class RestorePlanner {
-  readonly #archive: PartitionArchive;
+  readonly archive: PartitionArchive;
+  /** Undefined unless the topic has split. */
+  readonly family: SplitFamily | undefined;
   readonly #head: ArchiveHead;
   readonly #newest: Backup;
-  readonly #undoesDeletions: boolean;
+  readonly #options: PlannerOptions;
+  /** That of the head of {@link #newest}, or of a later damaged one. */
+  #lastSequence: number;
+  #ancestor: Promise<RestorePlanner | undefined> | undefined;
   readonly #times: RecordTimes;
   /** Reads the records that show whether, and to when, append times were set back. */
   readonly #resetTimes: RecordTimes;
@@ -137,12 +136,15 @@ export class RestorePlanner {
     archive: PartitionArchive,
     head: ArchiveHead,
     newest: Backup,
-    { depth = "records", undoesDeletions = false }: PlannerOptions,
+    options: PlannerOptions,
   ) {
-    this.#archive = archive;
+    const { depth = "records", layout } = options;
+    this.archive = archive;
+    this.family = SplitFamily.of(archive, layout);
+    this.#lastSequence = archive.heads.sequence;
     this.#head = head;
     this.#newest = newest;
-    this.#undoesDeletions = undoesDeletions;
+    this.#options = options;
     this.#resetTimes = new RecordTimes(archive);
     this.#times = depth === "records" ? this.#resetTimes : new RecordTimes(WITHOUT_RECORDS);
   }
@@ -154,8 +156,57 @@ export class RestorePlanner {
     return head && newest && new RestorePlanner(archive, head, newest, options);
   }
 
-  get topic(): Pick<ArchiveHead, "topicId" | "name" | "state"> {
-    return this.#head;
+  /** Plans with the backups that the nearest ancestor of a partition has from before the split. Undefined if none has any. */
+  static async ofAncestor(
+    family: SplitFamily | undefined,
+    options: PlannerOptions,
+  ): Promise<RestorePlanner | undefined> {
+    for (let parent = family?.parent; parent !== undefined; parent = parent.parent) {
+      const [layout, archive] = [parent, await parent.open()];
+      const whole = RestorePlanner.of(archive, { ...options, layout });
+      if (whole === undefined) continue;
+      const sequences = await whole.#sequences();
+      const { before, later } = await whole.#bisect(sequences, ({ state }) => layout.fits(state));
+      if (before === undefined) continue;
+      const planner = new RestorePlanner(archive, whole.#head, before, whole.#options);
+      planner.#lastSequence = elementAt(sequences, later - 1);
+      return planner;
+    }
+    return undefined;
+  }
+
+  get topic(): Pick<ArchiveHead, "topicId" | "name" | "state" | "generations"> {
+    const generations = this.family?.generations;
+    return { ...this.#head, state: this.#newest.state, ...(generations && { generations }) };
+  }
+
+  /** Whether a restore to that time needs more than this number of partitions, because of this one's records or state. */
+  async isSplitAt(untilUs: number, partitionCount: number): Promise<boolean> {
+    const { before, after } = await this.#neighbours(untilUs);
+    const isRestored = (this.family?.partition ?? 0) < partitionCount;
+    const { state } = before ?? (isRestored ? after : undefined) ?? {};
+    if (splitCountOf(lineageOf(state)) > partitionCount) return true;
+    const { life, state: newest } = this.#newest;
+    const from = this.#offsetOfSplitAbove(partitionCount);
+    const slices = this.#presentSlices(life);
+    return (await this.#resetTimes.firstTime(slices, from, newest.nextOffset)) <= untilUs;
+  }
+
+  /** Infinite if the partition has not split beyond this number of partitions. */
+  #offsetOfSplitAbove(partitionCount: number): number {
+    const split = lineageOf(this.#head.state)?.splits.find(({ count }) => count > partitionCount);
+    return split?.offset ?? Number.POSITIVE_INFINITY;
+  }
+
+  /** Below this offset, the restored partition has gaps for the records of other partitions. */
+  get #splitOffset(): number {
+    const count = this.family?.partitionCount ?? Number.POSITIVE_INFINITY;
+    return splitOffsetOf(lineageUpTo(lineageOf(this.#head.state), count));
+  }
+
+  #findAncestor(): Promise<RestorePlanner | undefined> {
+    this.#ancestor ??= RestorePlanner.ofAncestor(this.family, this.#options);
+    return this.#ancestor;
   }
 
   /** When the last backup was captured. The archive knows nothing of later times. */
@@ -195,7 +246,8 @@ export class RestorePlanner {
         startOffset > savedStartOffset
           ? `the archive lacks the records before offset ${startOffset}, and the topic may have begun at offset ${savedStartOffset}`
           : ((await this.#findCompacted(view, startOffset, endOffset, newer.first)) ??
-            (await this.#findReplaced(view, end)));
+            (await this.#findReplaced(view, end)) ??
+            (this.family?.fits(end.state) === false ? MISFIT : undefined));
       return {
         ...end,
         state: { ...(sizes && { sizes }), ...end.state },
@@ -222,12 +274,15 @@ export class RestorePlanner {
   }
 
   /** The states of the last early backup and of the first other one. All early backups must precede the others. */
-  async findBackups(isEarly: (state: ArchivedState) => boolean) {
+  async findBackups(
+    isEarly: (state: ArchivedState) => boolean,
+  ): Promise<Record<"before" | "after", ArchivedState | undefined>> {
     if (isEarly(this.#newest.state)) return { before: this.#newest.state, after: undefined };
     const { before, after } = await this.#bisect(await this.#sequences(), ({ state }) =>
       isEarly(state),
     );
-    return { before: before?.state, after: (after ?? this.#newest).state };
+    const inherited = before ? undefined : await (await this.#findAncestor())?.findBackups(isEarly);
+    return { before: before?.state ?? inherited?.before, after: (after ?? this.#newest).state };
   }
 
   /** With `--sync none`, a topic can lose records between a cut and their upload, and get others at their offsets. */
@@ -259,13 +314,23 @@ export class RestorePlanner {
   /** If the objects of a large state are damaged, the records can still be restored with its outline. */
   async #withWholeState(plan: RestorePlan): Promise<RestorePlan> {
     try {
-      return { ...plan, state: await this.#archive.states.load(plan.state) };
+      const { states } = await this.#archiveOf(plan.state);
+      return { ...plan, state: await states.load(plan.state) };
     } catch (error) {
       if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
       const lost = `its consumer groups, producers and fencing tokens are lost, because "${error.metadata["key"]}" is corrupt`;
       if (plan.flaw !== undefined) return { ...plan, flaw: `${plan.flaw}, and ${lost}` };
       return { ...plan, source: `${plan.source}?`, flaw: lost };
     }
+  }
+
+  /** The archive that has the objects of a state: that of an ancestor if the partition did not exist yet. */
+  async #archiveOf(state: ArchivedState): Promise<PartitionArchive> {
+    const { family, archive } = this;
+    if (family?.parent === undefined) return archive;
+    const first = elementAt(family.generations, 0).partitionCount;
+    const partition = family.partition % Math.max(first, splitCountOf(lineageOf(state)));
+    return partition === family.partition ? archive : await family.open(partition);
   }
 
   /** @param isSnapshot ends with the backup at that time, also if records were in flight at its capture */
@@ -290,8 +355,12 @@ export class RestorePlanner {
     let damage: ProglogError | undefined;
     for (const load of this.#views(neighbours)) {
       try {
-        const view = await load();
-        if (view === undefined) continue;
+        const own = await load();
+        if (own === undefined) continue;
+        const { family } = this;
+        const view = family
+          ? await joined(own, family, this.#offsetOfSplitAbove(family.partitionCount))
+          : own;
         this.#times.lost = [];
         const plan = await planWith(this.#withoutErasures(view, neighbours));
         if (nearest === undefined || offsetsOf(plan) > offsetsOf(nearest)) nearest = plan;
@@ -301,7 +370,7 @@ export class RestorePlanner {
         );
         if (lost !== undefined) throw lost.damage;
         if (flaw !== undefined) continue;
-        await this.#archive.checkParts(
+        await this.archive.checkParts(
           within(slices, startOffset, endOffset).map(({ part }) => part),
         );
         return plan;
@@ -319,12 +388,14 @@ export class RestorePlanner {
 
   /** A restore omits the records of erased keys anyway, so it does not matter if they were erased before a backup read them. */
   #withoutErasures(view: RecordView, { life, before }: Neighbours): RecordView {
-    const { bytes, nextOffset } = this.#newest.state;
-    const { compactedTo, inherited, keyErasure } = orderOf(bytes, nextOffset);
-    if (this.#undoesDeletions || keyErasure.endOffset === 0 || life !== this.#newest.life)
-      return view;
+    const { bytes, nextOffset } = this.#head.state ?? this.#newest.state;
+    const orders = [orderOf(bytes, nextOffset), ...(view.heirOrders ?? [])];
+    const hasErased = orders.some(({ keyErasure }) => keyErasure.endOffset > 0);
+    if (this.#options.undoesDeletions || !hasErased || life !== this.#newest.life) return view;
     if ((before?.state.startOffset ?? 0) < (view.uncomparedEnd ?? 0)) return view;
-    const erasedFrom = Math.max(compactedTo, inherited?.end ?? 0);
+    const erasedFrom = Math.max(
+      ...orders.flatMap(({ compactedTo, inherited }) => [compactedTo, inherited?.end ?? 0]),
+    );
     const compacted = view.compacted
       .filter(([first]) => first < erasedFrom)
       .map(([first, end]) => [first, end < Infinity ? Math.min(end, erasedFrom) : end] as const);
@@ -333,13 +404,13 @@ export class RestorePlanner {
 
   /** Whether the newest head is damaged, and may have had more records of that time than the last intact one. */
   #needsDamagedHead(isAtEnd: boolean, untilUs: number | undefined): boolean {
-    return this.#archive.damage !== undefined && isAtEnd && untilUs !== this.newestUs;
+    return this.archive.damage !== undefined && isAtEnd && untilUs !== this.newestUs;
   }
 
   async #headRefusal(): Promise<ProglogError> {
-    const { metadata = {} } = (await headDamageOf(this.#archive)) ?? {};
+    const { metadata = {} } = (await headDamageOf(this.archive)) ?? {};
     const earlierTime = printTime(this.newestUs);
-    const message = `${this.#archive.damage}. The last intact backup of topic "${this.#head.name}" is from ${earlierTime}`;
+    const message = `${this.archive.damage}. The last intact backup of topic "${this.#head.name}" is from ${earlierTime}`;
     return new ProglogError("ARCHIVE_DAMAGED", message, { metadata: { ...metadata, earlierTime } });
   }
 
@@ -468,18 +539,29 @@ export class RestorePlanner {
     const { before, after, damage } = await this.#bisect(await this.#sequences(), (backup) => {
       return backup.life < life || (backup.life === life && backup.timeUs <= untilUs);
     });
-    return { life, before, damage, after: [after, newest].find((backup) => backup?.life === life) };
+    return {
+      life,
+      before: before ?? (await this.#inheritedBackup(untilUs)),
+      damage,
+      after: [after, newest].find((backup) => backup?.life === life),
+    };
+  }
+
+  /** The last backup of an ancestor by that time. */
+  async #inheritedBackup(untilUs: number): Promise<Backup | undefined> {
+    const ancestor = await this.#findAncestor();
+    const { before } = ancestor === undefined ? {} : await ancestor.#neighbours(untilUs);
+    return before && { ...before, life: 0 };
   }
 
   /** Without the heads that were written since the archive was opened: their records are unknown here. */
   async #sequences(): Promise<number[]> {
-    const { heads } = this.#archive;
-    return (await heads.sequences()).filter((sequence) => sequence <= heads.sequence);
+    return (await this.archive.heads.sequences()).filter((one) => one <= this.#lastSequence);
   }
 
   async #find(sequence: number): Promise<{ head?: StoredHead | undefined; damage?: ProglogError }> {
     try {
-      return { head: await this.#archive.heads.find(sequence) };
+      return { head: await this.archive.heads.find(sequence) };
     } catch (damage) {
       if (!hasReason(damage, "ARCHIVE_DAMAGED")) throw damage;
       return { damage };
@@ -519,7 +601,7 @@ export class RestorePlanner {
 
   /** The views that may have the records of that time, the most promising one first. */
   #views({ life, before, after }: Neighbours): (() => Promise<RecordView | undefined>)[] {
-    const archive = this.#archive;
+    const archive = this.archive;
     const head = this.#head;
     const present = async () => viewOf(head, this.#newest.state.nextOffset);
     const replaced = head.earlier
@@ -534,8 +616,9 @@ export class RestorePlanner {
       if (load === present) return await load();
       return continued(await load(), await generations[at + 1]?.());
     });
-    // Nothing but a trim can be missing from records that were not compacted.
-    if (head.life === life && head.compacted.length === 0) views.unshift(...views.splice(-1));
+    // Nothing but a trim can be missing from records that were neither compacted nor divided.
+    const isWhole = head.compacted.length === 0 && head.divisions === undefined;
+    if (head.life === life && isWhole) views.unshift(...views.splice(-1));
     if (before === this.#newest) return views;
     // Release 0.2.0 did not keep replaced records, but the parts that older heads list may still be there.
     const ofHeads = [[after], [before, after]].map(([older, newer]) => async () => {
@@ -553,7 +636,7 @@ export class RestorePlanner {
   }
 
   async #viewAt({ head, state }: Backup): Promise<RecordView> {
-    return viewOf(await this.#archive.recordsOf(head), state.nextOffset);
+    return viewOf(await this.archive.recordsOf(head), state.nextOffset);
   }
 
   async #planWith(
@@ -715,25 +798,31 @@ export class RestorePlanner {
     }
     const isBounded = from < afterEnd && (lastAppendTimeUs ?? 0) > untilUs;
     const nextReset = resets.find((reset) => reset > from) ?? lifeEnd;
-    const limit = Math.min(isBounded ? afterEnd : lifeEnd, nextReset);
+    const nextSplit = this.#offsetOfSplitAbove(this.family?.partitionCount ?? Infinity);
+    const limit = Math.min(isBounded ? afterEnd : lifeEnd, nextReset, nextSplit);
     const { endOffset, lateOffset } = await this.#times.findEnd(slices, from, limit, untilUs);
     const unknown = this.#mayLack(view, endOffset, lateOffset)
       ? `at offsets ${endOffset} to ${lateOffset - 1}`
       : unknownReset !== undefined &&
         `from offset ${unknownReset} on, where append times were set back,`;
-    if (!unknown) return { endOffset, doubt: undefined };
+    // All heirs of a partition end at the same offset, so that none reuses the offsets of another's records.
+    const sharedEnd = Math.max(endOffset, Math.min(lateOffset, this.#splitOffset));
+    if (!unknown) return { endOffset: sharedEnd, doubt: undefined };
     const doubt = `the records ${unknown} may have been appended by then, but are not in the archive`;
     return { endOffset, doubt };
   }
 
-  /** Whether a range without archived records may have had any that are needed. If a backup read it uncompacted, they were aborted or erased. */
+  /** Whether a range without archived records may have had any that are needed. If a backup read it uncompacted, they were aborted, erased or foreign. */
   #mayLack(
     { slices, compacted, erasedFrom = Infinity }: RecordView,
     from: number,
     to: number,
   ): boolean {
     if (from >= to) return false;
-    const isExplained = this.#newest.state.transactions !== undefined || from >= erasedFrom;
+    const isExplained =
+      this.#newest.state.transactions !== undefined ||
+      from >= erasedFrom ||
+      to <= this.#splitOffset;
     if (!isExplained || wholeFrom(slices, to) > from) return true;
     const lost = this.#times.lost.map(({ first, end }) => [first, end] as const);
     return [...compacted, ...lost].some(([first, end]) => first < to && end > from);
@@ -797,38 +886,4 @@ function backupOf(head: StoredHead): Backup | undefined {
 
 function offsetsOf({ startOffset, endOffset }: RestorePlan): number {
   return endOffset - startOffset;
-}
-
-function viewOf({ parts, compacted, marksBefore }: ArchivedRecords, endOffset: number): RecordView {
-  const slices = parts.map((part) => ({ part, first: part.first, end: part.end }));
-  return { slices: within(slices, 0, endOffset), compacted, marksBefore, endOffset };
-}
-
-/**
- * Continues a view with the later records of another one. They fit only as long as none of them was removed: it may be
- * the tombstone of a key that the older view has.
- */
-function continued(older: RecordView, newer: RecordView | undefined): RecordView {
-  if (newer === undefined) return older;
-  const { endOffset } = newer;
-  const isCompacted = newer.compacted.some(([, end]) => end > older.endOffset);
-  return {
-    slices: [...older.slices, ...within(newer.slices, older.endOffset, endOffset)],
-    compacted: isCompacted
-      ? [...older.compacted, [older.endOffset, Number.POSITIVE_INFINITY]]
-      : older.compacted,
-    marksBefore: older.marksBefore,
-    endOffset,
-    uncomparedEnd: newer.marksBefore > older.endOffset ? wholeFrom(newer.slices, endOffset) : 0,
-  };
-}
-
-/** The slices have no gap from the returned offset to `endOffset`. */
-function wholeFrom(slices: readonly Slice[], endOffset: number): number {
-  let from = endOffset;
-  for (const { first, end } of slices.toReversed()) {
-    if (end < from) break;
-    from = Math.min(from, first);
-  }
-  return from;
 }

@@ -2,6 +2,7 @@ import type { ProglogError } from "../../base/errors.ts";
 import type { RecordKey } from "../../topics/records/key-hash.ts";
 import type { PartitionArchive } from "../format/partition-archive.ts";
 import type { RestorePlan } from "./restore-plan.ts";
+import type { SplitFamily } from "./split-family.ts";
 
 export interface LaterTombstone {
   readonly bytes: Uint8Array;
@@ -12,6 +13,8 @@ export interface LaterTombstone {
 
 export interface TombstoneSearch {
   readonly archive: PartitionArchive;
+  /** The deletions in the heirs of a later split count too. */
+  readonly family?: SplitFamily | undefined;
   readonly plan: RestorePlan;
   readonly untilUs: number | undefined;
   /** Opens the archives of the later topics that were restored under the same name. Their deletions count too. */

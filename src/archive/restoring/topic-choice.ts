@@ -1,15 +1,18 @@
 import { ProglogError } from "../../base/errors.ts";
-import { topicIdsOf } from "../../base/generations.ts";
+import { hasSplit, topicIdsOf } from "../../base/generations.ts";
+import { parsePartitionName } from "../../base/partitions.ts";
 import { printTime } from "../../base/units.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type { ArchivedCluster } from "../format/cluster-archive.ts";
 import { clusterLists } from "../format/cluster-archive.ts";
 import { orderOf } from "../format/compacted-ranges.ts";
 import { directoryOf } from "../format/heads.ts";
-import { PartitionArchive } from "../format/partition-archive.ts";
+import { type ArchivedTopic, PartitionArchive } from "../format/partition-archive.ts";
 import { beforeGrowth, membersOf, type WholeTopic } from "../format/partitioned-topics.ts";
 import type { ArchiveStore } from "../stores/store.ts";
 import { type Creation, RestorePlanner } from "./restore-plan.ts";
+import { asSplitAt } from "./split-choice.ts";
+import { lineageOf } from "./split-family.ts";
 
 export interface ChosenTopic extends WholeTopic {
   /** Why it may be the wrong one; only with `mayBeInexact`. */
@@ -26,12 +29,27 @@ export async function openSuccessors(
 ): Promise<PartitionArchive[]> {
   const own = membersOf(chosen).find(({ topicId }) => topicId === partitionId);
   const successors = (chosen.later ?? [])
-    .flatMap(membersOf)
-    .filter(({ name }) => name === own?.name)
+    .flatMap((later) =>
+      membersOf(later).filter((one) => own && sharesKeys(own, one, chosen, later)),
+    )
     .filter(({ state }) => state && orderOf(state.bytes, state.nextOffset).isRestored);
   return await Promise.all(
     successors.map((one) => PartitionArchive.openToRestore(store, one.clusterId, one.topicId)),
   );
+}
+
+/** Whether partitions of two topics may have the same keys. Because of splits, the topics may have different numbers of them. */
+function sharesKeys(
+  left: ArchivedTopic,
+  right: ArchivedTopic,
+  ...topics: readonly WholeTopic[]
+): boolean {
+  if (!topics.some(({ generations, state }) => hasSplit(generations) || lineageOf(state)))
+    return left.name === right.name;
+  let [divisor = 1, rest = 1] = topics.map(({ partitionCount = 1 }) => partitionCount);
+  while (rest > 0) [divisor, rest] = [rest, divisor % rest];
+  const numberOf = ({ name }: ArchivedTopic) => parsePartitionName(name)?.partition ?? 0;
+  return numberOf(left) % divisor === numberOf(right) % divisor;
 }
 
 /** An archived topic that a restore of everything leaves out. */
@@ -151,6 +169,7 @@ export class TopicChoice {
   /** Omits the partitions of which the archive shows that they were added after that time. */
   async #withoutLaterPartitions(topic: ChosenTopic): Promise<ChosenTopic> {
     const untilUs = this.#untilUs;
+    if (hasSplit(topic.generations)) return await asSplitAt(this.#store, topic, untilUs);
     if (untilUs === undefined) return topic;
     let then = topic;
     const generations = topic.generations?.toReversed() ?? [];

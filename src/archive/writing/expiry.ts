@@ -11,6 +11,7 @@ import {
   type KeyErasure,
   unmarkedEndOf,
 } from "../../topics/state/erasure-point.ts";
+import { splitCountOf, splitOffsetOf } from "../../topics/state/splits.ts";
 import { orderOf } from "../format/compacted-ranges.ts";
 import { unlessDamaged } from "../format/damaged-objects.ts";
 import type { ArchivedPart, ArchiveHead, RecordsRead } from "../format/heads.ts";
@@ -106,11 +107,13 @@ export function readAt({ state, nextOffset, timeUs }: CapturedPartition): Record
     erasureId,
     keyErasure,
     erasedEnd,
+    lineage,
     marksBefore = 0,
   } = orderOf(state, nextOffset);
   return {
     timeUs,
     cleanOffset: compactedTo,
+    ...(lineage && { splitCount: splitCountOf(lineage) }),
     ...(erasureId !== undefined && { erasureId }),
     ...(compactedTo === 0 && marksBefore > 0 && { tombstonesMark: marksBefore }),
     ...(keyErasure.endOffset > 0 && {
@@ -137,7 +140,12 @@ function findRemoval(head: ArchiveHead): "compaction" | "erasure" | undefined {
   const isCompacted = order.compactedTo > (read?.cleanOffset ?? 0) || lacksTombstones;
   if (order.compactedTo > 0 && (isCompacted || order.erasureId !== read?.erasureId))
     return "compaction";
-  return lacksTombstones || hasErasedSince(read, order.keyErasure) ? "erasure" : undefined;
+  // Another partition may erase the foreign records at any time.
+  const hasForeign =
+    splitCountOf(order.lineage) > (read?.splitCount ?? 0) &&
+    splitOffsetOf(order.lineage) > state.startOffset;
+  const isErased = lacksTombstones || hasForeign || hasErasedSince(read, order.keyErasure);
+  return isErased ? "erasure" : undefined;
 }
 
 /**

@@ -6,9 +6,10 @@
  * | has all damaged records | The new part replaces the damaged one everywhere. If it has the same bytes, it is stored as a copy, and no head changes. |
  * | has trimmed some of them | The present records get a gap there, which no exact restore crosses. |
  * | has compacted or erased some of them | The present records get what is left, and a compacted range that says so. |
+ * | has given some of them to other partitions | The present records get what is left, and a division that says so. |
  * | may have removed a tombstone among them | An older part could revive its key, so the present records get a gap, and a renewal begins. |
  *
- * In the last three cases, the records as they were before the repair stay listed as an earlier generation. So the damage
+ * In the last four cases, the records as they were before the repair stay listed as an earlier generation. So the damage
  * is reported until that expires, and the part is used again if an operator puts it back.
  */
 
@@ -22,6 +23,7 @@ import {
   hasRemovedRecords,
   isCompressedBlock,
 } from "../../storage/record-block.ts";
+import { type Lineage, splitOffsetOf } from "../../topics/state/splits.ts";
 import {
   type CompactedRange,
   firstRemoved,
@@ -29,6 +31,7 @@ import {
   withRange,
 } from "../format/compacted-ranges.ts";
 import { unlessDamaged } from "../format/damaged-objects.ts";
+import { withDivision } from "../format/divisions.ts";
 import {
   type ArchivedPart,
   type ArchivedRecords,
@@ -63,6 +66,8 @@ interface Patch {
   readonly gaps: [first: number, end: number][];
   /** Set when records that were read again have been removed from the topic. */
   compacted: CompactedRange | undefined;
+  /** That of the topic after those records were read. */
+  lineage?: Lineage | undefined;
   /** The damaged part may have had records that the new ones lack. */
   isLossy: boolean;
   needsRenewal: boolean;
@@ -161,13 +166,19 @@ class Rebuilding {
     if (this.#firstRemoved === undefined) return patch;
     // After the blocks were read: compaction may have advanced meanwhile.
     const { state, nextOffset } = await this.#source.capture();
-    const { compactedTo, keyErasure } = orderOf(state, nextOffset);
-    const { read } = this.#archive.head ?? {};
+    const { compactedTo, keyErasure, lineage } = orderOf(state, nextOffset);
+    const { read, divisions } = this.#archive.head ?? {};
     const rangeEnd = Math.max(compactedTo, keyErasure.endOffset);
     const isSuperseded = this.#firstRemoved < rangeEnd;
     patch.compacted = [this.#firstRemoved, isSuperseded ? rangeEnd : this.#firstRemoved];
+    patch.lineage = lineage;
+    const hasSplitSince = withDivision(divisions, this.#firstRemoved, lineage) !== divisions;
+    const isExplained = isSuperseded || this.#firstRemoved < splitOffsetOf(lineage);
     patch.isLossy ||=
-      !isSuperseded || compactedTo > (read?.cleanOffset ?? 0) || hasErasedSince(read, keyErasure);
+      !isExplained ||
+      hasSplitSince ||
+      compactedTo > (read?.cleanOffset ?? 0) ||
+      hasErasedSince(read, keyErasure);
     return patch;
   }
 
@@ -289,7 +300,8 @@ async function patched(
     // A restore tries earlier generations first. If the last backup does not need this one, it must not find it.
     const isNeeded = applied.some(({ gaps }) => gaps.some(([, end]) => end > state.startOffset));
     const times = { timeUs: state.timeUs - (isNeeded ? 0 : 1), replacedUs: nowUs };
-    const entry = { parts: [], life, marksBefore, compacted: head.compacted, ...times };
+    const { compacted, divisions } = head;
+    const entry = { parts: [], life, marksBefore, compacted, divisions, ...times };
     const parts = replace(head.parts, (patch) => fits(patch) && !patch.isLossy);
     earlier.push(await archive.withParts({ ...entry, nextOffset: state.nextOffset }, parts));
   }
@@ -297,9 +309,12 @@ async function patched(
   const compacted = [...head.compacted, ...ranges.filter(([first, end]) => first < end)]
     .sort(([left], [right]) => left - right)
     .reduce(withRange, []);
+  let { divisions } = head;
+  for (const { compacted, lineage } of applied)
+    if (compacted !== undefined) divisions = withDivision(divisions, compacted[0], lineage);
   const isRenewed = applied.some(({ needsRenewal }) => needsRenewal);
   const renewal = head.renewal ?? (isRenewed ? noRecords(life) : undefined);
-  return { ...head, parts: replace(head.parts, fits), compacted, earlier, renewal };
+  return { ...head, parts: replace(head.parts, fits), compacted, divisions, earlier, renewal };
 }
 
 /** The beginning of a renewal. */

@@ -6,6 +6,7 @@ import {
   decodeBlock,
   hasRemovedRecords,
 } from "../../storage/record-block.ts";
+import { splitOffsetOf } from "../../topics/state/splits.ts";
 import { orderOf } from "../format/compacted-ranges.ts";
 import { UNREADABLE, unlessCorrupt } from "../format/damaged-objects.ts";
 import { type ArchivedPart, type ArchiveHead, endOf, type Orphans } from "../format/heads.ts";
@@ -31,7 +32,7 @@ export async function findUnlisted(
   missing: readonly ArchivedPart[],
   { beforePart }: RepairLimits,
 ): Promise<UnlistedParts> {
-  const { compactedTo, keyErasure } = orderOf(state, nextOffset);
+  const { compactedTo, keyErasure, lineage } = orderOf(state, nextOffset);
   const removedTo = Math.max(startOffset, compactedTo);
   const from = Math.max(endOf(head) ?? 0, head.state?.nextOffset ?? 0);
   // Otherwise an unlisted part may come from an upload that was interrupted, or is still running.
@@ -51,7 +52,7 @@ export async function findUnlisted(
   const candidates = objects.filter(({ first }) => mayRelist && first >= from && first < removedTo);
   const relisted: ArchivedPart[] = [];
   let next = from;
-  const gapEnd = Math.max(compactedTo, keyErasure.recordsEnd);
+  const gapEnd = Math.max(compactedTo, keyErasure.recordsEnd, splitOffsetOf(lineage));
   const abortedFrom = transactions === undefined ? Number.POSITIVE_INFINITY : gapEnd;
   const { proven, unreadable } = await provenParts(archive, candidates, abortedFrom, beforePart);
   for (const part of proven) {

@@ -86,13 +86,16 @@ export function remoteTopic(
   };
   return {
     async capture() {
-      const captured = await repeat((client) => client.captureTopic({ topic, topicId }));
+      const captured = await repeat((client) =>
+        client.captureTopic({ topic, topicId, acceptSplits: true }),
+      );
       topicId = captured.topicId;
       const { transactions } = captured;
       const generations = captured.generations.map((one) => ({
         id: Number(one.topicId),
         partitionCount: one.partitionCount,
         createTimeUs: Number(one.createTimeUnixUs),
+        ...(one.split && { isSplit: true as const }),
       }));
       return {
         clusterId: captured.clusterId,

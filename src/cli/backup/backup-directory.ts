@@ -164,7 +164,9 @@ async function saveCut(
   saved: ReadonlyMap<number, number>,
   context: CommandContext,
 ): Promise<void> {
-  const intact = topics.filter((topic) => "source" in topic && topic.quarantined.length === 0);
+  const intact = topics.filter(
+    (topic) => "source" in topic && topic.quarantined.length + topic.skippedEntries === 0,
+  );
   const intactIds = new Set(intact.map(({ topicId }) => topicId));
   const used =
     cut?.taken.partitions.filter(({ id, lastUseUs }) => lastUseUs > 0 && saved.has(id)) ?? [];
@@ -206,6 +208,12 @@ async function backUpPartitions(
       for (const { first, end } of topic.quarantined) {
         notes.push(
           `Topic ${topic.name}: the backup lacks offsets ${first} to ${end - 1}, which are quarantined in this directory. Another replica may have them: ${RUNBOOK}`,
+        );
+        context.exitCode = EXIT.failed;
+      }
+      if (topic.skippedEntries > 0) {
+        notes.push(
+          `Topic ${topic.name}: the backup lacks the changes after a split, because this server did not know whether that was committed. Another replica may have them: ${RUNBOOK}`,
         );
         context.exitCode = EXIT.failed;
       }

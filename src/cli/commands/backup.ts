@@ -179,6 +179,7 @@ async function saveTopics(
           const source = remoteTopic(server.transport, name, server.callOptions, topicId);
           const done = await saveTopic(store, name, source, { ...options, progress }, context);
           byId.set(done.topicId, done);
+          return done;
         }),
       );
     } catch (thrown) {
@@ -233,13 +234,16 @@ async function withPartitions(
   server: ServerConnection,
   context: CommandContext,
   progress: BackupProgress | undefined,
-  save: (name: string, topicId: bigint) => Promise<void>,
+  save: (name: string, topicId: bigint) => Promise<BackedUpPartition>,
 ): Promise<void> {
-  const metadata = await save(topic, 0n).catch((thrown) => {
-    const failure = failureOf(thrown);
-    if (failure.reason !== "PARTITION_REQUIRED") throw thrown;
-    return failure.metadata;
-  });
+  const metadata = await save(topic, 0n).then(
+    () => undefined,
+    (thrown) => {
+      const failure = failureOf(thrown);
+      if (failure.reason !== "PARTITION_REQUIRED") throw thrown;
+      return failure.metadata;
+    },
+  );
   if (metadata === undefined) return;
   progress?.expect(await findSizes(server, topic));
   const failed: number[] = [];
@@ -247,10 +251,13 @@ async function withPartitions(
   // After one partition has waited for a leader in vain, the others without one do not each wait again.
   let leaderless = new Set<number>();
   let hasGrown = false;
+  const last = Number(metadata["partitionCount"]) - 1;
   const savePartition = async (partition: number) => {
     if (leaderless.has(partition)) return void failed.push(partition);
     try {
-      await save(partitionName(topic, partition), BigInt(metadata["topicId"] ?? 0));
+      const done = await save(partitionName(topic, partition), BigInt(metadata["topicId"] ?? 0));
+      // After a split, some of its records are only in the new partitions.
+      hasGrown ||= (done.partitionCount ?? 0) > last + 1;
     } catch (thrown) {
       if (isGone(thrown) || context.interrupted.aborted) throw thrown;
       hasGrown ||= failureOf(thrown).reason === "PARTITION_REQUIRED";
@@ -260,7 +267,6 @@ async function withPartitions(
         leaderless = await findLeaderless(server, topic);
     }
   };
-  const last = Number(metadata["partitionCount"]) - 1;
   await forEachOf([...Array(last).keys()], CONCURRENT_PARTITIONS_MAX, savePartition);
   // After all others, because its time stands for the whole backup (`RestorePlanner.planPartition`).
   await savePartition(last);

@@ -9,17 +9,24 @@ import type { FileSystem } from "../../platform/file-system.ts";
 import { type Checkpoint, readCheckpoint } from "../../storage/checkpoint.ts";
 import type { DirectoryLock } from "../../storage/directory-lock.ts";
 import { checkFrame, decodeRecord } from "../../storage/frame.ts";
-import { CHECKPOINT_FINAL_NAME, parseDivergedDirName, TOPICS_DIR } from "../../storage/layout.ts";
+import {
+  CHECKPOINT_FINAL_NAME,
+  parseDivergedDirName,
+  parseSeedDirName,
+  TOPICS_DIR,
+} from "../../storage/layout.ts";
 import { Log } from "../../storage/log.ts";
 import type { LogRecord } from "../../storage/log-types.ts";
 import { type FoundCopy, findAnyCopy } from "../../topics/delays/copies.ts";
 import { partitionOf } from "../../topics/records/partitioning.ts";
 import type { PartitionState } from "../../topics/state/partition-state.ts";
+import { isForeign } from "../../topics/state/splits.ts";
 import { WriteError } from "../client/pipelined-writer.ts";
 import { COUNT, type Command, type CommandInput, flag } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { exitCodeOf, InterruptedError, withFix } from "../errors.ts";
 import { ErasedKeys, pendingErasureOf } from "../import/erased-keys.ts";
+import { findAbsentHeirs } from "../import/foreign-records.ts";
 import { decidedEndByJournal, decidedEndOf, describeUndecided } from "../import/outcomes.ts";
 import type { ImportedRecord } from "../import/target.ts";
 import { ImportTopic } from "../import/topic.ts";
@@ -47,6 +54,9 @@ const WRITTEN_MS = 250;
 
 /** Most records that are tried one by one behind a damaged one, before the next segment is tried. */
 const TRIED_MAX = 10_000;
+
+const FINISH_SPLIT =
+  "Start the server, so that it creates the new partitions, or use proglog backup --from-dir";
 
 export const logImportCommand: Command = {
   words: ["log", "import"],
@@ -100,8 +110,14 @@ export const logImportCommand: Command = {
         `Cannot import ${name}: it is a server's data directory. Specify the directory of one topic, such as ${join(name, TOPICS_DIR, `${example}`)}. To keep offsets, consumer groups and settings, run proglog backup TARGET --from-dir ${name}`,
       );
     }
+    const ownName = basename(await realpath(name));
+    if (parseSeedDirName(ownName) !== undefined) {
+      throw new CommandError(
+        `Cannot import ${name}: it is a temporary copy for the split of a partition. ${FINISH_SPLIT}`,
+      );
+    }
     // No server writes to the directory of a diverged replica.
-    const isKept = parseDivergedDirName(basename(await realpath(name))) !== undefined;
+    const isKept = parseDivergedDirName(ownName) !== undefined;
     const data = isKept ? undefined : await dataDirectoryOf(directory);
     const lock = data === undefined ? undefined : await keepSource(data, context);
     let log: Log | undefined;
@@ -171,11 +187,14 @@ async function warnOfCrash(
   );
 }
 
-/** Only the catalogue has the current count. A partition's own settings have the count at its creation. */
+/**
+ * Only the catalogue has the current count. A partition's own settings have the count at its creation or its last split.
+ * @throws {CommandError} if foreign records were left out, and the data directory lacks their partitions
+ */
 async function warnOfPartitions(
   data: DataDirectory | undefined,
   { name }: DataDirectory,
-  { state }: ImportSource,
+  { state, foreignCount }: ImportSource,
   context: CommandContext,
 ): Promise<void> {
   // This command also recovers topics from servers whose catalogue is unreadable.
@@ -183,6 +202,16 @@ async function warnOfPartitions(
   const entry = entries?.get(Number(basename(await realpath(name))));
   const listed = entry && partitionOf(entry)?.topic.partitionCount;
   const count = listed ?? state?.settings.partitions ?? 1;
+  if (foreignCount > 0) {
+    const foreign = `${plural(foreignCount, "record")} that a split has given to other partitions`;
+    const isKnown = data && entries && entry && state?.lineage;
+    const absent = isKnown && (await findAbsentHeirs(data, entries.values(), entry, state.lineage));
+    if (absent)
+      throw new CommandError(
+        `Cannot import ${foreign}: ${data.name} has no copy of ${absent}. ${FINISH_SPLIT}`,
+      );
+    context.say(`Left out ${foreign}`);
+  }
   if (count <= 1) return;
   context.say(
     `Warning: the source is one of the ${count} partitions of its topic. Import the directories of the others too`,
@@ -225,8 +254,10 @@ interface ImportSource {
   orphanCount: number;
   /** The number of records that {@link decode} has skipped although they are not erased: see `ErasedKeys.drops`. */
   droppedCount: number;
+  /** The number of records that {@link decode} has skipped because they belong to other partitions. */
+  foreignCount: number;
   /**
-   * @returns undefined for a record that was removed, erased or aborted
+   * @returns undefined for a record that was removed, erased or aborted, or is foreign
    * @throws STORE_CORRUPT
    */
   decode(record: LogRecord): ImportedRecord | undefined;
@@ -259,6 +290,7 @@ async function openValues(fs: FileSystem): Promise<ImportSource> {
     state: undefined,
     orphanCount: 0,
     droppedCount: 0,
+    foreignCount: 0,
     decode: ({ data }) => ({ value: data }),
   };
 }
@@ -292,10 +324,15 @@ async function openTopicLog(
     decidedEnd,
     orphanCount: 0,
     droppedCount: 0,
+    foreignCount: 0,
     decode(this: ImportSource, { offset, data }) {
       if (state?.transactions.aborted.has(offset)) return undefined;
       const record = decodeRecord(data, offset);
       if (record.kind === "removed" || erased.erases(record.body, offset)) return undefined;
+      if (state?.lineage && isForeign(state.lineage, record.body, 0, record.body.length, offset)) {
+        this.foreignCount += 1;
+        return undefined;
+      }
       if (erased.drops(record.body, offset)) {
         this.droppedCount += 1;
         return undefined;

@@ -32,6 +32,7 @@ import {
 } from "../../storage/record-block.ts";
 import type { SummedRange } from "../../storage/record-checksum.ts";
 import { checkRestoredBlock, checkRestoredState } from "../../topics/backup/restore-limits.ts";
+import { checkLineage } from "../../topics/backup/restored-lineage.ts";
 import { captureStable } from "../../topics/backup/stable-state.ts";
 import { outOfRange, refusalError, topicRestoring } from "../../topics/definitions/errors.ts";
 import type { TopicSettings } from "../../topics/definitions/settings.ts";
@@ -47,6 +48,7 @@ import {
   STATE_BYTES_MAX,
   wholeState,
 } from "../../topics/state/restore-point.ts";
+import { splitCountOf } from "../../topics/state/splits.ts";
 import type {
   EndedRestore,
   RangeVerdict,
@@ -213,6 +215,9 @@ export class ClusterBackups implements TopicBackups {
     if (point?.isDone !== true) {
       const archived = readState(isInPieces ? wholeState(point) : end.state);
       checkSameLayout(replica.entry, archived.settings);
+      const { lineage, settings } = archived;
+      const index = partitionOf(replica.entry)?.index ?? 0;
+      if (lineage) reading("state", () => checkLineage(lineage, index, settings.partitions ?? 1));
       needLevelOfState(this.#node.hasLevel, archived);
     }
     const topicsBefore = this.#node.catalogue.state.topicsBefore(replica.entry.id);
@@ -345,11 +350,18 @@ function cleanOffsetOf({ compaction, tombstoneBounds }: BlockSource): number {
   return cleanOffset < endOffset || hasTombstones || compaction.isErasing ? 0 : endOffset;
 }
 
-/** The state as it is at the call, up to the stable offset. @throws TOPIC_RESTORING */
+/** Whether the replica has applied a split that its server's catalogue lacks. A backup would not name the children. */
+export function isAheadOfCatalogue({ entry, machine }: LocalReplica): boolean {
+  return splitCountOf(machine.state.lineage) > (partitionOf(entry)?.topic.partitionCount ?? 1);
+}
+
+/** The state as it is at the call, up to the stable offset. @throws TOPIC_RESTORING; see `SplitGate.error` */
 export async function capturePartition(
   { clock, catalogue: { state: catalogue } }: LocalNode,
-  { entry, machine }: LocalReplica,
+  replica: LocalReplica,
 ): Promise<CapturedPartition> {
+  const { entry, machine, handle } = replica;
+  if (isAheadOfCatalogue(replica)) throw handle.splitGate.error();
   const { state, status } = machine;
   if (state.isRestoring) throw topicRestoring(entry.name);
   const { startOffset, lastAppendTimeUs = 0 } = state;
@@ -361,10 +373,11 @@ export async function capturePartition(
     name: entry.name,
     createTimeUs: entry.createTimeUs,
     partitionCount: partitionOf(entry)?.topic.partitionCount,
-    generations: entry.generations?.map(({ id, partitionCount, createTimeUs }) => ({
+    generations: entry.generations?.map(({ id, partitionCount, createTimeUs, isSplit }) => ({
       id,
       partitionCount,
       createTimeUs,
+      ...(isSplit && { isSplit }),
     })),
     // While the clock is behind, later records get the time of the last one. A restore to that time must include them,
     // so it must not be the time of this snapshot.

@@ -15,8 +15,9 @@ import { Node } from "../node.ts";
 import type { NodeOptions } from "../node-options.ts";
 import { applyRest, onlyRead } from "../replicas/apply-rest.ts";
 import { catalogueReplica, refuseLostJournal } from "../replicas/replica-files.ts";
-import { capturePartition, readBlock } from "./backups.ts";
+import { capturePartition, isAheadOfCatalogue, readBlock } from "./backups.ts";
 import { cutStopped, type StoppedCut } from "./stopped-cut.ts";
+import { createChildren, findSplitIndex, isUnborn } from "./stopped-splits.ts";
 
 /** New journal files exist only in memory, and get little more than a term for each replica. */
 const JOURNAL_FILE_BYTES = MIB;
@@ -38,6 +39,8 @@ export type StoppedPartition = {
       readonly diskBytes: number;
       /** The source lacks these records, although another replica may have them. */
       readonly quarantined: readonly QuarantinedRange[];
+      /** The entries that follow a split whose commit the server did not know. The source ends before that split. */
+      readonly skippedEntries: number;
       /** Why it may differ from what clients have seen, apart from what holds for the whole server. */
       readonly doubts: readonly string[];
       /**
@@ -103,9 +106,12 @@ async function recover(node: LocalNode): Promise<StoppedServer> {
   // A deletion that may never have been committed must not cost the last copy of a topic.
   const held = new Set(journal.replicas().map(({ partitionId }) => partitionId));
   const deleted = committed.filter(({ id }) => state.byId(id) === undefined && held.has(id));
-  const entries = [...deleted, ...state.clientEntries()];
+  const listed = [...deleted, ...state.clientEntries()];
   const coordinators = state.entries().filter(({ name }) => name === TRANSACTIONS_TOPIC_NAME);
-  await replicas.recover([...entries, ...coordinators]);
+  await replicas.recover([...listed, ...coordinators]);
+  await createChildren(node, listed);
+  const hasRecords = ({ id }: CatalogueEntry) => (replicas.get(id)?.raft.appliedIndex ?? 0) > 0;
+  const entries = listed.filter((entry) => hasRecords(entry) || !isUnborn(node, entry));
   // An only voter leads now, and would let leases expire.
   for (const { raft } of replicas.list()) raft.stop(onlyRead());
   const { endFile, endPosition } = journal.recovery;
@@ -167,6 +173,10 @@ async function recoverTopic(
   if (raft.appliedIndex === 0) {
     return { ...topic, missing: "its replica on this server had not finished its initial copy" };
   }
+  if (isAheadOfCatalogue(open)) {
+    const missing = `it has been split, but this server did not know the new partitions yet. Use another server's directory`;
+    return { ...topic, missing };
+  }
   const doubts: string[] = [];
   if (isDeleted) {
     doubts.push(
@@ -182,8 +192,9 @@ async function recoverTopic(
     ({ end }) => end > machine.state.startOffset,
   );
   const committedOffset = machine.state.nextOffset;
+  const splitIndex = await findSplitIndex(journal, open);
   try {
-    const count = await applyRest(journal, checkpointer);
+    const count = await applyRest(journal, checkpointer, splitIndex);
     const { nextOffset } = machine.state;
     if (nextOffset > committedOffset) {
       doubts.push(
@@ -218,6 +229,7 @@ async function recoverTopic(
     source,
     diskBytes: machine.status.diskBytes,
     quarantined,
+    skippedEntries: index - (splitIndex ?? index),
     doubts,
     lastEntry: hasOthers ? { term, index } : undefined,
   };

@@ -8,17 +8,20 @@ import type { PartitionCheckpointer } from "./open-partition.ts";
 
 /**
  * Stops a replica, and applies the commands that Raft has left in the journal, committed or not.
+ * @param endIndex this entry and the later ones are not applied
  * @returns how many entries had commands
  */
 export async function applyRest(
   journal: Journal,
   partition: CatalogueCheckpointer | PartitionCheckpointer,
+  endIndex = Number.POSITIVE_INFINITY,
 ): Promise<number> {
   const { partitionId, replicaId, raft, machine } = partition;
   raft.stop(onlyRead());
   let count = 0;
   for await (const entry of journal.entries(replicaId, raft.appliedIndex + 1)) {
     const { index, term, kind, payload } = entry;
+    if (index >= endIndex) break;
     if (kind > ENTRY_KIND_MAX) throw entryUnknown(replicaId, index, kind);
     if (kind !== ENTRY_COMMAND) continue;
     // The entry of a split may not be committed, and no checkpoint could describe it.

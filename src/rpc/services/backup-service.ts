@@ -3,7 +3,11 @@ import {
   READ_BLOCK_RESPONSE_BLOCK_NUMBER,
   READ_BLOCK_RESPONSE_BLOCK_TAG,
 } from "../../gen/fields.ts";
-import { BackupService, ReadBlockResponseSchema } from "../../gen/proglog/v1/backup_service_pb.ts";
+import {
+  BackupService,
+  type CaptureTopicRequest,
+  ReadBlockResponseSchema,
+} from "../../gen/proglog/v1/backup_service_pb.ts";
 import {
   BEGIN_RESTORE,
   CAPTURE_TOPIC,
@@ -34,6 +38,10 @@ const DECODED_RECORD_BYTES = 24;
 /** The memory of a block beside its request, while it is checked and while it is applied. */
 function decodingBytesOf(block: Uint8Array): number {
   return 2 * (decompressedBytesOf(block) + DECODED_RECORD_BYTES * blockRecordCount(block));
+}
+
+function toCaptureRequest(message: CaptureTopicRequest) {
+  return { ...toTopicRequest(message), acceptsSplits: message.acceptSplits === true };
 }
 
 function fromTransactions({ openSinceUs, heldSinceUs, ...captured }: CapturedTransactions) {
@@ -71,7 +79,7 @@ function encodeReadBlock(read: ArchivedBlock): Encoded {
 export function backupService(): Readonly<Record<string, Method>> {
   const { method } = BackupService;
   return {
-    captureTopic: messages(method.captureTopic, CAPTURE_TOPIC, toTopicRequest, (captured) => ({
+    captureTopic: messages(method.captureTopic, CAPTURE_TOPIC, toCaptureRequest, (captured) => ({
       clusterId: captured.clusterId,
       topicId: BigInt(captured.topicId),
       captureTimeUnixUs: BigInt(captured.timeUs),
@@ -85,11 +93,14 @@ export function backupService(): Readonly<Record<string, Method>> {
       guarded: captured.isGuarded,
       createTimeUnixUs: BigInt(captured.createTimeUs ?? 0),
       partitionCount: captured.partitionCount ?? 0,
-      generations: (captured.generations ?? []).map(({ id, partitionCount, createTimeUs }) => ({
-        topicId: BigInt(id),
-        partitionCount,
-        createTimeUnixUs: BigInt(createTimeUs),
-      })),
+      generations: (captured.generations ?? []).map(
+        ({ id, partitionCount, createTimeUs, isSplit }) => ({
+          topicId: BigInt(id),
+          partitionCount,
+          createTimeUnixUs: BigInt(createTimeUs),
+          ...(isSplit && { split: true }),
+        }),
+      ),
     })),
 
     readBlock: {

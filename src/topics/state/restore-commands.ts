@@ -30,6 +30,7 @@ import {
   wholeState,
   withPiece,
 } from "./restore-point.ts";
+import type { Lineage } from "./splits.ts";
 
 type EndCommand = CommandOf<"end-restore" | "end-restore-above" | "end-restore-exact">;
 
@@ -189,7 +190,7 @@ function merged(end: RestoreEnd): PartitionData {
       archived.nextOffset,
       nextOffset,
     ),
-    lineage: archived.lineage,
+    lineage: archived.lineage && restoredLineage(archived.lineage, nextOffset, isNewer),
     kept: own.kept,
     leftovers: own.leftovers,
     // The archive may have tombstones that the original had removed, with the records that they erase.
@@ -206,6 +207,15 @@ function merged(end: RestoreEnd): PartitionData {
       ? own.orphanErasure
       : restoredOrphanErasure(archived.orphanErasure, startOffset, compaction.endOffset),
   };
+}
+
+/** The offsets after the restored ones will get new records, which no split has divided. The split's entry was in another log. */
+function restoredLineage(archived: Lineage, nextOffset: number, isNewer: boolean): Lineage {
+  const splits = archived.splits.map((one) => ({
+    ...one,
+    offset: Math.min(one.offset, nextOffset),
+  }));
+  return { ...archived, splits, raftIndex: 0, isPruned: archived.isPruned && !isNewer };
 }
 
 /** Takes the jobs below the first offset from the consumer groups, except for those whose kept copies were restored. */

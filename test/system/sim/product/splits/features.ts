@@ -2,7 +2,14 @@ import type { Feature } from "../actor-context.ts";
 import { FAULTS } from "../actors/faults.ts";
 import { LEADERSHIP } from "../actors/leadership.ts";
 import { SPLIT_LIBRARY } from "./library.ts";
+import { SPLIT_RESTORES } from "./restores.ts";
 import { SPLITTER } from "./splitter.ts";
 
 /** The features of a run in which topics are split. They prepare and finish in this order. */
-export const SPLIT_FEATURES: readonly Feature[] = [FAULTS, LEADERSHIP, SPLITTER, SPLIT_LIBRARY];
+export const SPLIT_FEATURES: readonly Feature[] = [
+  FAULTS,
+  LEADERSHIP,
+  SPLITTER,
+  SPLIT_LIBRARY,
+  SPLIT_RESTORES,
+];
