@@ -115,7 +115,11 @@ export function JobRows(props: Props & { readonly pageName?: string }) {
 function JobRow({ topic, group, item, job, buttonsOf }: Props & { readonly job: Job }) {
   const [isOpen, setOpen] = useState(false);
   const { offset, partition } = job;
-  const id = { partition, offset: parseJobId(job.identity ?? "", topic)?.offset ?? offset };
+  const parsed = parseJobId(job.identity ?? "", topic);
+  const id = {
+    partition: partition && (parsed?.partition ?? partition),
+    offset: parsed?.offset ?? offset,
+  };
   const record = job.record?.record;
   const name = `${item} ${id.offset}${partition === undefined ? "" : ` of partition ${partition}`}`;
   return (

@@ -147,13 +147,18 @@ export class MethodServer {
     }
     let outcome: Result | Relayed<Encoded>;
     try {
-      const forward = (attempt: Attempt) => {
-        // A connection may still be sending the bytes after the attempt has ended.
-        claimed?.buffer.detach();
-        const message = method.toForward?.(body, request, call) ?? body;
-        return this.#forwardUnary(method, message, call, attempt);
+      const run = (decoded: Request, encoded: Uint8Array) => {
+        const forward = (attempt: Attempt) => {
+          // A connection may still be sending the bytes after the attempt has ended.
+          claimed?.buffer.detach();
+          const message = method.toForward?.(encoded, decoded, call) ?? encoded;
+          return this.#forwardUnary(method, message, call, attempt);
+        };
+        return this.service.run(method.operation, decoded, call, forward, spanOf(method));
       };
-      outcome = await this.service.run(method.operation, request, call, forward, spanOf(method));
+      outcome = await (method.runWith === undefined || call.origin.isForwarded
+        ? run(request, body)
+        : method.runWith(run, request, body));
     } catch (thrown) {
       throw method.explain?.(thrown) ?? thrown;
     }

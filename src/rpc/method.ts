@@ -5,7 +5,7 @@ import type { LeaderPlace } from "../cluster/cluster-view.ts";
 import { isPublic } from "../service/access/rules.ts";
 import type { RequestLimits } from "../service/limits.ts";
 import type { Operation } from "../service/operation.ts";
-import type { SpanningRequest } from "../service/service.ts";
+import type { Relayed, SpanningRequest } from "../service/service.ts";
 import type { CallStats } from "../service/stats.ts";
 import type { Call, CallRoute } from "./calls/call.ts";
 import { JSON_OPTIONS } from "./calls/protocol.ts";
@@ -62,6 +62,12 @@ export interface UnaryMethod<Request, Result>
   toForward?(body: Uint8Array, request: Request, call: Call): Uint8Array;
   /** Adds the leader to another server's response. */
   addLeader?(response: Uint8Array, leader: LeaderPlace): Encoded;
+  /** Replaces the one call of `run` on the server that the client has called. Each call is authorized and routed by itself. */
+  runWith?(
+    run: (request: Request, body: Uint8Array) => Promise<Result | Relayed<Encoded>>,
+    request: Request,
+    body: Uint8Array,
+  ): Promise<Result | Relayed<Encoded>>;
   /** Serves a request for all partitions of a partitioned topic, from their encoded responses. See `spanning.ts`. */
   readonly span?:
     | ((spanning: SpanningRequest<Request, Uint8Array>) => Promise<Encoded>)

@@ -1,4 +1,6 @@
 import { hasReason, ProglogError } from "../base/errors.ts";
+import { hasSplit } from "../base/generations.ts";
+import { topicOfName } from "../base/partitions.ts";
 import { HISTORY_INTERVAL_MS } from "../cluster/cluster-view.ts";
 import { refusalError, refuse } from "../topics/definitions/errors.ts";
 import {
@@ -12,6 +14,7 @@ import type { Settlement } from "../topics/groups/commands.ts";
 import { REASON_BYTES_MAX, shortReason } from "../topics/groups/failures.ts";
 import { clearingToInitial, withInitialSettings } from "../topics/groups/initial-settings.ts";
 import type { PartitionedTopic } from "../topics/records/partitioning.ts";
+import type { Lineage } from "../topics/state/splits.ts";
 import type { Partition, PartitionGroups, TopicInfo } from "../topics/topics.ts";
 import { type TopicUse, WHOLE_TOPIC } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";
@@ -38,6 +41,7 @@ import {
 } from "./operation.ts";
 import { fieldError } from "./request-errors.ts";
 import { receiveReserved } from "./reserved-receive.ts";
+import { notLeader } from "./routing/errors.ts";
 import { isIdOf, unlessGrowing } from "./routing/partition-router.ts";
 import { ownDeliveryId } from "./work/delivery-ids.ts";
 
@@ -177,10 +181,17 @@ export const TO_SETTLE: Rule<GroupRequest> = {
     generations?.[0]?.partitionCount === 1 ? 0 : undefined,
 };
 
-/** The partition of a settlement. If the request has named the topic, `topicId` may be from before a growth. */
+/** The partition of a settlement or a job. `topicId` may be from before a split, or before any growth if the request has named the topic. */
 export function settledTopic(node: NodeSource, request: TopicRequest, topicId = 0): Partition {
   const { routedIn, topic } = request;
-  return node.topicOf({ topic, topicId: isIdOf({ topic, topicId }, routedIn) ? 0 : topicId });
+  const named = topicId === 0 ? undefined : node.view.partitioned(topicOfName(topic));
+  const whole = routedIn ?? (hasSplit(named?.generations) ? named : undefined);
+  return node.topicOf({ topic, topicId: isIdOf({ topic, topicId }, whole) ? 0 : topicId });
+}
+
+/** @throws NOT_LEADER while the partition still lists what a split has given to others. The request is then routed again */
+export function checkPruned({ info, jobs }: Partition): void {
+  if (jobs.lineage?.isPruned === false) throw notLeader(info.name, undefined);
 }
 
 export const SETTLE = operation(TO_SETTLE, async (node, request: SettleRequest) => {
@@ -204,6 +215,7 @@ export interface Receipt {
   readonly topic: TopicInfo;
   /** It is undefined if the consumer group has just been deleted. */
   readonly settings: EffectiveGroupSettings | undefined;
+  readonly lineage: Lineage | undefined;
 }
 
 /** Applies a member's settlements, and then waits for records of one partition. See `receiveOperation`. */
@@ -230,7 +242,8 @@ export const RECEIVE = {
       waitMs: Math.min(request.waitMs, CONSUME_WAIT_MS_MAX),
     };
     const result = await receiveReserved(topic, call, context);
-    return { result, topic: topic.info, settings: topic.groups.settingsOf(call.group) };
+    const settings = topic.groups.settingsOf(call.group);
+    return { result, topic: topic.info, settings, lineage: topic.jobs.lineage };
   },
 };
 
@@ -239,7 +252,10 @@ export const MOVE_GROUP = operation(
   async (node, request: GroupRequest & StartRequest & MoveOptions, caller) => {
     const { group, start, validateOnly } = request;
     const topic = node.topicOf(request);
+    const partitionCount = topic.splitGate?.partitionCount;
     const offset = await resolvePosition(topic, start, caller);
+    // A move of the whole topic must reach the new partitions.
+    topic.splitGate?.check(partitionCount);
     // Members may pass the end while it is being resolved, which must not turn this into a move back.
     const skipsUnfinished = request.skipsUnfinished || (start?.at === "last" && start.count === 0);
     const options = { skipsUnfinished, validateOnly, isToTime: start?.at === "time" };

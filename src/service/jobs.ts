@@ -1,12 +1,15 @@
 /* The operations on one job. */
 import { rethrowBug } from "../base/bugs.ts";
+import { hasReason } from "../base/errors.ts";
 import { printJobId } from "../base/job-identity.ts";
+import { refusalError, refuse } from "../topics/definitions/errors.ts";
 import type { CancelCall, Job, JobAddress, RescheduleCall } from "../topics/groups/jobs/job.ts";
 import type { StoredRecord } from "../topics/records/reads.ts";
+import { originOf } from "../topics/state/splits.ts";
 import type { PartitionJobs } from "../topics/topics.ts";
 import { wideUse } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";
-import { TO_SETTLE, useOfGroup } from "./groups.ts";
+import { settledTopic, TO_SETTLE, useOfGroup } from "./groups.ts";
 import { CONSUME_WAIT_MS_MAX } from "./limits.ts";
 import {
   FROM_LEADER,
@@ -17,6 +20,7 @@ import {
   type TopicRequest,
   withUse,
 } from "./operation.ts";
+import { type RemovedJob, referToHeirs } from "./work/heirs.ts";
 
 type JobRequest = TopicRequest & JobAddress;
 
@@ -37,11 +41,22 @@ function jobOperation<Request extends JobRequest>(
   serve: (jobs: PartitionJobs, request: Request, context: RequestContext) => Promise<JobResult>,
 ): Operation<Request, JobResult> {
   // A job that was appended while its topic had one partition keeps its address.
-  const routed: Rule<Request> = { ...rule, partitionOf: TO_SETTLE.partitionOf };
+  const routed: Rule<Request> = {
+    ...rule,
+    partitionOf: TO_SETTLE.partitionOf,
+    followsGrowth: true,
+  };
   return operation(routed, async (node, request: Request, context): Promise<JobResult> => {
-    const topic = node.topicOf(request);
+    const topic = settledTopic(node, request, request.topicId);
     await topic.confirm({ caller: context });
-    const job = await serve(topic.jobs, request, context);
+    const job = await serve(topic.jobs, request, context).catch((thrown: unknown) => {
+      const state = hasReason(thrown, "JOB_NOT_WAITING") ? thrown.metadata["state"] : undefined;
+      if (state === "unknown" || state === "canceled")
+        referToHeirs(topic, request.offset, { isCanceled: state === "canceled" });
+      throw thrown;
+    });
+    if (job.unknownCause === "removed" || job.lacksRecord)
+      referToHeirs(topic, request.offset, { isCanceled: job.state === "canceled" });
     const { blockingOffset, offset, originalOffset } = job;
     const partition = topic.partition?.index;
     // A change has been made by now, so its response must not fail.
@@ -49,9 +64,27 @@ function jobOperation<Request extends JobRequest>(
       blockingOffset === undefined
         ? undefined
         : await topic.jobs.identityAt(blockingOffset).catch(rethrowBug);
-    const identity = printJobId(partition, originalOffset ?? offset);
+    const [{ lineage }, appended] = [topic.jobs, originalOffset ?? offset];
+    const identity = printJobId(lineage ? originOf(lineage, appended) : partition, appended);
     return { ...job, partition, identity, ...(blockingJob && { blockingJob }) };
   });
+}
+
+export function removedJob(
+  { offset }: JobAddress,
+  { partition, isCanceled }: RemovedJob,
+): JobResult {
+  const job = { offset, partition, identity: printJobId(partition, offset) };
+  return isCanceled
+    ? { ...job, state: "canceled" }
+    : { ...job, state: "unknown", unknownCause: "removed" };
+}
+
+/** @throws JOB_NOT_WAITING */
+export function refuseRemovedJob(request: JobRequest, removed: RemovedJob): never {
+  const { identity: job, offset, state } = removedJob(request, removed);
+  const metadata = { group: request.group, job, offset, state };
+  throw refusalError(refuse("JOB_NOT_WAITING", metadata), request.topic);
 }
 
 export const GET_JOB = jobOperation(
@@ -59,7 +92,9 @@ export const GET_JOB = jobOperation(
     request.includesRecord ? wideUse("read the record of a job") : useOfGroup(request),
   ),
   async (jobs, request, context) => {
-    const waitMs = Math.min(request.waitMs, CONSUME_WAIT_MS_MAX);
+    // The call may have waited in another partition, or before a split.
+    const waitedMs = jobs.lineage ? context.server.clock.monotonicMs() - context.startMs : 0;
+    const waitMs = Math.min(request.waitMs, CONSUME_WAIT_MS_MAX) - waitedMs;
     if (waitMs > 0) context.cancelIfClientEnds();
     const job = await jobs.get(request, waitMs, context, context.server.draining);
     if (!request.includesRecord) return job;

@@ -6,6 +6,7 @@ import { type Definition, isSameDefinition, type Occurrence } from "../topics/sc
 import type { Partition } from "../topics/topics.ts";
 import { useOfKeys } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";
+import { checkPruned } from "./groups.ts";
 import type { PageRequest, Rule, TopicRequest } from "./operation.ts";
 import { FROM_LEADER, operation, TO_ALL_LEADERS, withUse } from "./operation.ts";
 import { partitionOfKeys } from "./routing/partition-choice.ts";
@@ -30,6 +31,7 @@ export const LIST_SCHEDULES = operation(
   async (node, request: TopicRequest & PageRequest, caller) => {
     const topic = node.topicOf(request);
     await topic.confirm({ caller });
+    checkPruned(topic);
     const found = topic.schedules.list(request.after ?? "", request.limit);
     return { found, partition: topic.partition?.index };
   },

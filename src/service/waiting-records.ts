@@ -1,11 +1,20 @@
 /* The operations on records that consumer groups cannot deliver now: dead letters, retries and delayed records. */
+import { elementAt } from "../base/errors.ts";
+import { hasSplit } from "../base/generations.ts";
 import { Serial } from "../base/serial.ts";
 import { KIB } from "../base/units.ts";
+import { offsetNeedsPartition } from "../topics/records/partitioning.ts";
 import type { StoredRecord } from "../topics/records/reads.ts";
 import type { Partition } from "../topics/topics.ts";
 import { wideUse } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";
-import { checkOffsets, type GroupRequest, useOfGroup } from "./groups.ts";
+import {
+  checkOffsets,
+  checkPruned,
+  type GroupRequest,
+  settledTopic,
+  useOfGroup,
+} from "./groups.ts";
 import {
   FROM_LEADER,
   type Operation,
@@ -17,6 +26,7 @@ import {
   withUse,
 } from "./operation.ts";
 import { fieldError } from "./request-errors.ts";
+import { referToHeirs } from "./work/heirs.ts";
 
 /** A page ends before its records and reasons exceed this size, unless it has only one item. */
 export const RECORD_PAGE_BYTES = 256 * KIB;
@@ -81,6 +91,7 @@ function listing<Request extends ListRequest, Listed extends Item>(
     const { after, includesRecords, limit } = request;
     const topic = node.topicOf(request);
     await topic.confirm({ caller: context });
+    checkPruned(topic);
     const partition = topic.partition?.index;
     const last = parseRecordPageKey(after);
     const from = (last.partition ?? partition) === partition ? last.offset + 1 : 0;
@@ -155,33 +166,49 @@ interface DeadLetterRequest extends OffsetsRequest, GroupRequest {
   readonly includesRetrying: boolean;
 }
 
+/** The offsets of a topic that had one partition need no partition after a split. */
+const TO_OFFSETS: Rule<OffsetsRequest> = {
+  ...TO_LEADER,
+  partitionOf: ({ offsets }, { generations }) =>
+    offsets.length > 0 && hasSplit(generations) && generations?.[0]?.partitionCount === 1
+      ? 0
+      : undefined,
+};
+
+/** @param change returns the number of jobs that it has changed */
+function changing<Request extends OffsetsRequest>(
+  change: (topic: Partition, request: Request, caller: RequestContext) => Promise<number>,
+): Operation<Request, number> {
+  return operation(TO_OFFSETS, async (node, request: Request, caller) => {
+    const { routedIn, topicId } = request;
+    const topic = settledTopic(node, request, topicId);
+    const offsets = checkOffsets(request.offsets, "offsets");
+    const [firstSplit] = topic.jobs.lineage?.splits ?? [];
+    if (routedIn !== undefined && (offsets.at(-1) ?? -1) >= (firstSplit?.offset ?? 0))
+      throw offsetNeedsPartition(routedIn);
+    const count = await change(topic, { ...request, offsets }, caller);
+    if (count < offsets.length) referToHeirs(topic, elementAt(offsets, 0), { count });
+    return count;
+  });
+}
+
 /** Without offsets, it retries all dead letters. */
-export const RETRY_DEAD_LETTERS = operation(TO_LEADER, async (node, request: DeadLetterRequest) => {
-  const { groups } = node.topicOf(request);
-  const offsets = checkOffsets(request.offsets, "offsets");
-  return await groups.retryDeadLetters(request.group, offsets, request.includesRetrying);
+export const RETRY_DEAD_LETTERS = changing(({ groups }, request: DeadLetterRequest) =>
+  groups.retryDeadLetters(request.group, request.offsets, request.includesRetrying),
+);
+
+export const SKIP_DEAD_LETTERS = changing(({ jobs }, request: DeadLetterRequest, caller) =>
+  jobs.skip({ ...request, offsets: requiredOffsets(request) }, caller),
+);
+
+export const CANCEL_DELAYED = changing(async (topic, request: OffsetsRequest, caller) => {
+  const offsets = requiredOffsets(request);
+  // A former leader must not report that a record which it lacks is no longer waiting.
+  await topic.confirm({ caller });
+  return await topic.jobs.cancelDelayed(offsets, caller);
 });
-
-export const SKIP_DEAD_LETTERS = operation(
-  TO_LEADER,
-  async (node, request: DeadLetterRequest, caller) => {
-    const { jobs } = node.topicOf(request);
-    return await jobs.skip({ ...request, offsets: requiredOffsets(request) }, caller);
-  },
-);
-
-export const CANCEL_DELAYED = operation(
-  TO_LEADER,
-  async (node, request: OffsetsRequest, caller) => {
-    const topic = node.topicOf(request);
-    const offsets = requiredOffsets(request);
-    // A former leader must not report that a record which it lacks is no longer waiting.
-    await topic.confirm({ caller });
-    return await topic.jobs.cancelDelayed(offsets, caller);
-  },
-);
 
 function requiredOffsets({ offsets }: OffsetsRequest): readonly number[] {
   if (offsets.length === 0) throw fieldError("offsets", "at least one offset is required");
-  return checkOffsets(offsets, "offsets");
+  return offsets;
 }

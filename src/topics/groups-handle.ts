@@ -620,12 +620,10 @@ export class GroupsHandle implements PartitionGroups {
   }
 
   listDeadLetters(group: string, from: number, limit: number): readonly DeadLetter[] {
-    this.#led.checkPruned();
     return listDeadLetters(this.#led.group(group).state, from, limit);
   }
 
   listRetrying(group: string, from: number, limit: number): readonly RetryingRecord[] {
-    this.#led.checkPruned();
     const { nowMs, clock } = this.#led;
     const { state } = this.#led.group(group);
     const failed = this.#retrying(state).map((record) => {

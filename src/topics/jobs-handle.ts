@@ -11,7 +11,6 @@
  */
 import { readU48 } from "../base/bytes.ts";
 import { ProglogError } from "../base/errors.ts";
-import { printJobId } from "../base/job-identity.ts";
 import { DAY_MS, printDuration } from "../base/units.ts";
 import { sha256 } from "../platform/sha256.ts";
 import { isDeletedOriginal } from "./delivery/deleted-originals.ts";
@@ -42,6 +41,7 @@ import { listQueued } from "./jobs/queued.ts";
 import { jobAt, openJob } from "./jobs/status.ts";
 import { JobWaiters } from "./jobs/waiters.ts";
 import type { StoredRecord } from "./records/reads.ts";
+import type { Lineage } from "./state/splits.ts";
 import type { PartitionJobs } from "./topics.ts";
 
 /** The longest time for which a consumer group postpones a job. */
@@ -72,6 +72,10 @@ export class JobsHandle implements PartitionJobs {
     this.#led.replica.onApplied = () => this.#waiters.changed();
   }
 
+  get lineage(): Lineage | undefined {
+    return this.#led.replica.state.lineage;
+  }
+
   /** Makes the waiting calls return, because the leader has changed or the topic is closed. */
   endPolls(): void {
     this.#waiters.wakeAll();
@@ -84,8 +88,11 @@ export class JobsHandle implements PartitionJobs {
       const { job, place, state } = await this.#find(address, caller);
       const leftMs = Math.ceil(endMs - led.clock.monotonicMs());
       if (hasEnded(job) || leftMs <= 0) return job;
+      const { lineage } = this;
       const now = () =>
-        led.table.get(address.group)?.state === state ? jobAt(led, state, place) : undefined;
+        led.table.get(address.group)?.state === state && lineage === this.lineage
+          ? jobAt(led, state, place)
+          : undefined;
       const isOver = (current = now()) => current === undefined || hasEnded(current);
       await this.#waiters.wait(isOver, leftMs, caller, draining);
       // A job that seems done is located again, because compaction may have removed it instead.
@@ -99,8 +106,11 @@ export class JobsHandle implements PartitionJobs {
     for (;;) {
       if (caller.reason !== undefined) throw caller.reason;
       const { state } = led.group(address.group);
+      led.checkPruned();
+      const { lineage } = this;
       const place = await caller.reserving(() => locate(led, address, caller));
-      const job = led.group(address.group).state === state && jobAt(led, state, place);
+      const isSame = led.group(address.group).state === state && lineage === this.lineage;
+      const job = isSame && jobAt(led, state, place);
       if (job) return { job, place, state };
     }
   }
@@ -145,6 +155,7 @@ export class JobsHandle implements PartitionJobs {
   }
 
   cancelOfKeys(call: KeyJobsCall, caller: JobCaller): Promise<number | undefined> {
+    if (!this.#led.isPruned) return Promise.reject(this.#led.notLeader());
     return new KeyJobs(this.#groups, this.#delays, this.#admitChange, call, caller).run();
   }
 
@@ -187,7 +198,7 @@ export class JobsHandle implements PartitionJobs {
   }
 
   #identify({ offset, originalOffset }: JobPlace): string {
-    return printJobId(this.#led.layout().index, originalOffset ?? offset);
+    return this.#led.jobIdOf(originalOffset ?? offset);
   }
 
   identityAt(offset: number): Promise<string | undefined> {
@@ -233,7 +244,7 @@ export class JobsHandle implements PartitionJobs {
   async readRecord(offset: number): Promise<StoredRecord | undefined> {
     const { replica } = this.#led;
     if (await isDeletedOriginal(replica, offset)) return undefined;
-    return await readJobRecord(replica, offset);
+    return await readJobRecord(this.#led, offset);
   }
 
   async listQueued(group: string, from: number, limit: number): Promise<SearchedJobs> {
@@ -245,6 +256,7 @@ export class JobsHandle implements PartitionJobs {
     return state
       .openRecords()
       .filter(({ offset, status }) => status === IN_FLIGHT && offset >= from)
+      .filter(({ deliveryId }) => !state.handover?.freezes(deliveryId))
       .sort((left, right) => left.offset - right.offset)
       .slice(0, limit)
       .map((record) => openJob(this.#led, state, record));

@@ -140,7 +140,7 @@ async function examineGroup(
     const remedy =
       letter === undefined
         ? resolve
-        : `Run proglog job retry ${topic} ${name} ${printJobId(partition, letter.offset, letter.record?.record?.headers)}, or job cancel. To see all, run ${list}.`;
+        : `Run proglog job retry ${topic} ${name} ${letter.identity || printJobId(partition, letter.offset, letter.record?.record?.headers)}, or job cancel. To see all, run ${list}.`;
     found.push(
       warning(
         CHECK,

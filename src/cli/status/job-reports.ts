@@ -84,7 +84,7 @@ export function describeJob(job: Job, address: string): string {
   const { offset, originalOffset, blockingOffset: blocker, blockingState } = job;
   const partition = parsePartitionName(address)?.partition;
   const fields = {
-    job: printJobId(partition, originalOffset ?? offset),
+    job: job.identity || printJobId(partition, originalOffset ?? offset),
     state: printJobState(job),
     due: WAITING_COLUMNS.DUE(job),
     "blocked by":

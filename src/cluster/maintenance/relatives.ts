@@ -39,6 +39,7 @@ export function relativesEndOf(node: LocalNode, replica: LocalReplica): number |
     const machine = node.replicas.get(entry.id)?.machine;
     const lineage = machine?.state.lineage;
     if (splitCountOf(lineage) !== split.count || lineage?.isPruned !== true) return undefined;
+    if (machine?.state.groups.needsForeignRecords) return undefined;
     if (machine?.divider.isDue) end = Math.min(end, machine.divider.endOffset);
   }
   return end;

@@ -27,6 +27,7 @@ const USES = {
     state.orphanErasure.id > 0,
   keyIndex: ({ keys, idIndex }) => keys.isWanted || idIndex?.index.isWanted === true,
   deadlines: ({ state }) => mayHaveDeadlines(state),
+  lineage: ({ state }) => state.lineage !== undefined,
   compression: ({ state }) => state.settings.compression === 1,
 } satisfies Record<string, (machine: PartitionMachine, name: string) => boolean>;
 

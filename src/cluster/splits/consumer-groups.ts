@@ -8,7 +8,7 @@ import { allPartitions, parsePartitionName, partitionName } from "../../base/par
 import { countOwnJobs } from "../../topics/delivery/own-job-counter.ts";
 import { outcomesOf } from "../../topics/groups/handover.ts";
 import type { Group } from "../../topics/groups/table.ts";
-import { type Lineage, parentOf, type Split } from "../../topics/state/splits.ts";
+import { isHeir, type Lineage, parentOf, splitCountOf } from "../../topics/state/splits.ts";
 import type { LocalNode } from "../local-node.ts";
 import { holdersOf } from "../partition-leaders.ts";
 import type { RequestIn, ResponseIn } from "../peers/protocol.ts";
@@ -23,8 +23,9 @@ type Kind = "jobOutcomes" | "hasFrozenJobs" | "lineage";
 export function splitGroupHandlers({ replicas }: LocalNode): Pick<ReplicaHandlers, Kind> {
   const stateOf = ({ partitionId, partitionCount }: RequestIn<ReplicaCalls, "lineage">) => {
     const state = replicas.get(partitionId)?.machine.state;
-    const count = state?.lineage?.splits.at(-1)?.count ?? 0;
-    return count >= partitionCount && !state?.isRestoring ? state : undefined;
+    return splitCountOf(state?.lineage) >= partitionCount && !state?.isRestoring
+      ? state
+      : undefined;
   };
   return {
     jobOutcomes: (request) => {
@@ -45,12 +46,12 @@ export function splitGroupHandlers({ replicas }: LocalNode): Pick<ReplicaHandler
  * Asks the replicas of a partition in turn, beginning with the one here, until a response `isFinal`.
  * @returns "absent" if there is no such partition, and undefined if no response was final
  */
-export async function askReplicas<K extends Kind>(
+async function askReplicas<K extends Kind>(
   node: LocalNode,
   name: string,
   kind: K,
   request: (partitionId: number) => RequestIn<ReplicaCalls, K>,
-  isFinal: (response: NonNullable<ResponseIn<ReplicaCalls, K>>) => boolean = () => true,
+  isFinal: (response: NonNullable<ResponseIn<ReplicaCalls, K>>) => boolean,
 ): Promise<NonNullable<ResponseIn<ReplicaCalls, K>> | "absent" | undefined> {
   const { catalogue, directory, errors, peers, server } = node;
   const entry = catalogue.state.get(name);
@@ -81,7 +82,7 @@ export class SplitGroups {
 
   /** It does not wait, so that a large partition holds up no other. */
   advance(): void {
-    for (const replica of this.#node.replicaIndex.using("compaction")) {
+    for (const replica of this.#node.replicaIndex.using("lineage")) {
       const { entry, handle, machine, raft } = replica;
       if (!raft.isLeaderReady || machine.state.isRestoring) continue;
       const { led } = handle.groups;
@@ -124,7 +125,7 @@ export class SplitGroups {
   async #takeOver({ entry, handle, machine }: LocalReplica, { name, state }: Group): Promise<void> {
     const { lineage } = machine.state;
     const parent = siblingName(entry.name, lineage && parentOf(lineage));
-    const partitionCount = lineage?.splits.at(-1)?.count ?? 0;
+    const partitionCount = splitCountOf(lineage);
     while (state.handover?.isFrozen && handle.groups.led.isCurrent(name, state)) {
       const offsets = [...state.handover.running.keys()];
       const request = (partitionId: number) => ({
@@ -151,8 +152,8 @@ export class SplitGroups {
   async #haveOutcomes({ entry }: LocalReplica, lineage: Lineage | undefined): Promise<boolean> {
     const split = lineage?.splits.at(-1);
     if (lineage === undefined || split === undefined) return true;
-    for (const child of heirsOf(lineage.partition, split, split.count)) {
-      if (child === lineage.partition) continue;
+    for (const child of allPartitions(split.count)) {
+      if (child === lineage.partition || !isHeir(child, lineage.partition, split)) continue;
       const isFrozen = await askReplicas(
         this.#node,
         siblingName(entry.name, child),
@@ -164,17 +165,6 @@ export class SplitGroups {
     }
     return true;
   }
-}
-
-/** The partitions, of `partitionCount`, among which the records that `partition` had before this split are divided. */
-export function heirsOf(
-  partition: number,
-  { countBefore }: Pick<Split, "countBefore">,
-  partitionCount: number,
-): number[] {
-  return allPartitions(partitionCount).filter(
-    (one) => one % countBefore === partition % countBefore,
-  );
 }
 
 /** The name of another partition of the same topic. It is empty if there can be none. */

@@ -221,9 +221,7 @@ const RECEIVE_METHOD: Omit<UnaryMethod<ReceiveRequest, Receipt | WholeReceipt>, 
     };
   },
   encode: (receipt, { group }) =>
-    "whole" in receipt
-      ? encodeWholeReceipt(receipt, group)
-      : encodeReceiveResponse(receipt.result, receipt.topic, group, receipt.settings),
+    "whole" in receipt ? encodeWholeReceipt(receipt, group) : encodeReceiveResponse(receipt, group),
   toForward: (body, { bytesMax }, call) => limitForJson(body, bytesMax, call),
   countRelayed: recordsAt(RECEIVE_RESPONSE_RECORDS_NUMBER),
 };

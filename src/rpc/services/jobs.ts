@@ -7,7 +7,14 @@ import {
   type RescheduleJobRequest,
   UnknownCause,
 } from "../../gen/proglog/v1/group_service_pb.ts";
-import { CANCEL_JOB, GET_JOB, type JobResult, RESCHEDULE_JOB } from "../../service/jobs.ts";
+import {
+  CANCEL_JOB,
+  GET_JOB,
+  type JobResult,
+  RESCHEDULE_JOB,
+  refuseRemovedJob,
+  removedJob,
+} from "../../service/jobs.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import { LIST_BLOCKING, LIST_QUEUED, LIST_RUNNING } from "../../service/waiting-records.ts";
 import { hasEnded, type Job, type JobCounts } from "../../topics/groups/jobs/job.ts";
@@ -15,6 +22,7 @@ import { readPage, toMilliseconds } from "../fields.ts";
 import { messages } from "../message-method.ts";
 import type { Method } from "../method.ts";
 import { spanning } from "../spanning.ts";
+import { atHeir } from "./heirs.ts";
 import { toGroupRequest } from "./partitioned-groups.ts";
 import { listPartitions, toPageMessage, toRecordMessage } from "./waiting-records.ts";
 
@@ -43,40 +51,52 @@ const CAUSES: Readonly<Record<NonNullable<Job["unknownCause"]>, UnknownCause>> =
 
 export const JOB_METHODS: Readonly<Record<string, Method>> = {
   getJob: {
-    ...messages(
+    ...atHeir(
       method.getJob,
-      GET_JOB,
-      (message) => ({
-        ...toJobRequest(message),
-        includesRecord: message.includeRecord,
-        waitMs: message.wait === undefined ? 0 : toMilliseconds(message.wait, "wait"),
-      }),
-      toResponse,
+      messages(
+        method.getJob,
+        GET_JOB,
+        (message) => ({
+          ...toJobRequest(message),
+          includesRecord: message.includeRecord,
+          waitMs: message.wait === undefined ? 0 : toMilliseconds(message.wait, "wait"),
+        }),
+        toResponse,
+      ),
+      removedJob,
     ),
     isLongPoll: true,
   },
 
-  cancelJob: messages(
+  cancelJob: atHeir(
     method.cancelJob,
-    CANCEL_JOB,
-    (message) => ({
-      ...toJobRequest(message),
-      isForAllGroups: message.allGroups,
-      includesRunning: message.includeRunning,
-    }),
-    toResponse,
+    messages(
+      method.cancelJob,
+      CANCEL_JOB,
+      (message) => ({
+        ...toJobRequest(message),
+        isForAllGroups: message.allGroups,
+        includesRunning: message.includeRunning,
+      }),
+      toResponse,
+    ),
+    removedJob,
   ),
 
-  rescheduleJob: messages(
+  rescheduleJob: atHeir(
     method.rescheduleJob,
-    RESCHEDULE_JOB,
-    (message) => {
-      const { due, allGroups: isForAllGroups, requestId } = message;
-      const delayMs = due.case === "delay" ? toMilliseconds(due.value, "delay") : undefined;
-      const notBeforeUs = due.case === "notBeforeUnixUs" ? Number(due.value) : undefined;
-      return { ...toJobRequest(message), isForAllGroups, requestId, delayMs, notBeforeUs };
-    },
-    toResponse,
+    messages(
+      method.rescheduleJob,
+      RESCHEDULE_JOB,
+      (message) => {
+        const { due, allGroups: isForAllGroups, requestId } = message;
+        const delayMs = due.case === "delay" ? toMilliseconds(due.value, "delay") : undefined;
+        const notBeforeUs = due.case === "notBeforeUnixUs" ? Number(due.value) : undefined;
+        return { ...toJobRequest(message), isForAllGroups, requestId, delayMs, notBeforeUs };
+      },
+      toResponse,
+    ),
+    refuseRemovedJob,
   ),
 
   listQueued: listMethod(method.listQueued, LIST_QUEUED),

@@ -3,7 +3,7 @@
 import { create, toBinary } from "@bufbuild/protobuf";
 import { concat, VARINT_BYTES_MAX, varintSize, writeVarint } from "../../base/bytes.ts";
 import { hasReason } from "../../base/errors.ts";
-import { parsePartitionName } from "../../base/partitions.ts";
+import { parsePartitionName, partitionName, topicOfName } from "../../base/partitions.ts";
 import {
   CONSUMED_RECORD_APPEND_TIME_UNIX_US_TAG,
   CONSUMED_RECORD_OFFSET_TAG,
@@ -17,11 +17,11 @@ import {
   SETTLEMENT_OUTCOME_TAG,
 } from "../../gen/fields.ts";
 import { ReceiveResponseSchema } from "../../gen/proglog/v1/group_service_pb.ts";
+import type { Receipt } from "../../service/groups.ts";
 import { SETTLED_OFFSETS_MAX } from "../../service/limits.ts";
 import { ORDER_NONE } from "../../topics/definitions/settings.ts";
-import type { ReceivedRecords, ReceiveResult } from "../../topics/delivery/calls.ts";
+import type { ReceivedRecords } from "../../topics/delivery/calls.ts";
 import { OUTCOME_DONE, type Settlement } from "../../topics/groups/commands.ts";
-import type { TopicInfo } from "../../topics/topics.ts";
 import { ENVELOPE_HEADER_BYTES, EnvelopedBytes, writeHeader } from "../calls/envelope.ts";
 import { toDuration } from "../fields.ts";
 import type { Encoded } from "../method.ts";
@@ -119,12 +119,9 @@ const RECORD_OVERHEAD_BYTES = 4 * 6 + 3 * 9;
 /** For a group that was deleted during the call. */
 const NO_SETTINGS = { attemptsMax: 0, decodeGraceMs: 0, order: 0, continuesPastDeadLetters: 1 };
 
-export function encodeReceiveResponse(
-  result: ReceiveResult,
-  topic: Pick<TopicInfo, "name" | "id" | "settings">,
-  group: string,
-  { attemptsMax, decodeGraceMs, order, continuesPastDeadLetters } = NO_SETTINGS,
-): Encoded {
+export function encodeReceiveResponse(receipt: Receipt, group: string): Encoded {
+  const { result, topic, settings = NO_SETTINGS } = receipt;
+  const { attemptsMax, decodeGraceMs, order, continuesPastDeadLetters } = settings;
   const { settled, received, leaseEndsAfterMs } = result;
   const { delivered, records, allSettled } = received;
   const fencingToken = delivered?.fencingToken ?? 0;
@@ -151,9 +148,22 @@ export function encodeReceiveResponse(
         delivered !== undefined && order !== ORDER_NONE && continuesPastDeadLetters === 0,
       topicId: BigInt(topic.id),
       originalName: named?.partition === 0 ? named.topic : "",
+      inherited: delivered === undefined ? [] : inheritedOf(receipt),
     }),
   );
   return new EnvelopedBytes(encodeEnveloped(records, rest));
+}
+
+/** See `ReceiveResponse.inherited`. */
+function inheritedOf({ lineage, topic }: Receipt) {
+  const name = topicOfName(topic.name);
+  return (lineage?.splits ?? []).flatMap(({ offset, countBefore }) => {
+    const partition = (lineage?.partition ?? 0) % countBefore;
+    if (partition === lineage?.partition) return [];
+    const isOfTopic = partition === 0 && topic.settings.grownFromOne !== undefined;
+    const originalName = isOfTopic ? name : partitionName(name, partition);
+    return { endOffset: BigInt(offset), partition, originalName };
+  });
 }
 
 /**

@@ -38,6 +38,7 @@ import {
 import { messages } from "../message-method.ts";
 import type { Method } from "../method.ts";
 import { spanning } from "../spanning.ts";
+import { atHeirs } from "./heirs.ts";
 import { retryInPartitions, toGroupRequest } from "./partitioned-groups.ts";
 
 /** The partitions that are listed at the same time. Each may return a whole page. */
@@ -101,20 +102,29 @@ export const WAITING_RECORD_METHODS: Readonly<Record<string, Method>> = {
   ),
 
   retryAside: spanning(
-    messages(method.retryAside, RETRY_DEAD_LETTERS, toDeadLetterRequest, (count) => ({ count })),
+    atHeirs(
+      method.retryAside,
+      messages(method.retryAside, RETRY_DEAD_LETTERS, toDeadLetterRequest, (count) => ({ count })),
+    ),
     method.retryAside.output,
     retryInPartitions,
   ),
 
-  skipAside: messages(method.skipAside, SKIP_DEAD_LETTERS, toDeadLetterRequest, (count) => ({
-    count,
-  })),
+  skipAside: atHeirs(
+    method.skipAside,
+    messages(method.skipAside, SKIP_DEAD_LETTERS, toDeadLetterRequest, (count) => ({
+      count,
+    })),
+  ),
 
-  cancelDelayed: messages(
+  cancelDelayed: atHeirs(
     method.cancelDelayed,
-    CANCEL_DELAYED,
-    (message) => ({ ...toTopicRequest(message), offsets: toOffsets(message.offsets, "offsets") }),
-    (count) => ({ count }),
+    messages(
+      method.cancelDelayed,
+      CANCEL_DELAYED,
+      (message) => ({ ...toTopicRequest(message), offsets: toOffsets(message.offsets, "offsets") }),
+      (count) => ({ count }),
+    ),
   ),
 };
 

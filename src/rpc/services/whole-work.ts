@@ -98,9 +98,7 @@ export function encodeWholeReceipt(
   if (delivery === undefined) return encodeMessage(ReceiveResponseSchema, fields);
   const { beforeMs, partition, receipt } = delivery;
   const { records, rest } = splitResponse(
-    "response" in receipt
-      ? receipt.response
-      : bytesOf(encodeReceiveResponse(receipt.result, receipt.topic, group, receipt.settings)),
+    "response" in receipt ? receipt.response : bytesOf(encodeReceiveResponse(receipt, group)),
   );
   const { $typeName, ...own } = rest;
   const { parts, byteLength } = encodeMessage(ReceiveResponseSchema, {

@@ -2,7 +2,6 @@
 
 import { rethrowBug } from "../../base/bugs.ts";
 import { elementAt, hasReason, ProglogError } from "../../base/errors.ts";
-import { printJobId } from "../../base/job-identity.ts";
 import { KIB } from "../../base/units.ts";
 import type { KeyRange } from "../../storage/sorted-runs/run-format.ts";
 import { outOfRange } from "../definitions/errors.ts";
@@ -72,6 +71,9 @@ export async function locate(
   const { state } = groups.group(group);
   const { startOffset: firstOffset, nextOffset, delays } = replica.state;
   if (offset >= nextOffset) throw outOfRange(topic, offset, { firstOffset, nextOffset });
+  const foreign = state.handover?.findForeign(offset);
+  if (isLater(foreign?.appendTimeUs, latestUs)) throw otherRecord(groups, offset);
+  if (foreign !== undefined) return { kind: "missing", ...foreign };
   const { order } = state.settings;
   const found = await readOne(replica, offset, order).catch((error: unknown) => {
     // A corrupt job must not prevent its own cancellation.
@@ -80,8 +82,7 @@ export async function locate(
     return undefined;
   });
   const appendTimeUs = found?.appendTimeUs;
-  // Some clients know times only in milliseconds.
-  if (latestUs && (appendTimeUs ?? 0) >= latestUs + 1_000) throw otherRecord(groups, offset);
+  if (isLater(appendTimeUs, latestUs)) throw otherRecord(groups, offset);
   if (found?.copy?.isEmpty) throw notAJob(groups, offset, found.copy.originalOffset);
   if (found?.keptOffset !== undefined) throw notAJob(groups, offset, found.keptOffset);
   const isSkipped = found?.isTombstone && state.settings.skipsTombstones === 1;
@@ -100,13 +101,22 @@ export async function locate(
   return last.copy?.isEmpty ? { kind: "canceled", ...original } : placeOf(replica, last, caller);
 }
 
+/** Some clients know times only in milliseconds. */
+function isLater(appendTimeUs = 0, latestUs = 0): boolean {
+  return latestUs > 0 && appendTimeUs >= latestUs + 1_000;
+}
+
 /** Returns the record as members get it, or an original. It is undefined if it is not committed or cannot be read. */
 export async function readJobRecord(
-  { state, jobReader }: PartitionMachine,
+  groups: LedGroups,
   offset: number,
 ): Promise<StoredRecord | undefined> {
+  const { foreignJobReader, jobReader, state } = groups.replica;
   if (state.transactions.countCommitted(offset, offset + 1) === 0) return undefined;
-  const record = await readRecord(jobReader, offset);
+  const record = await readRecord(
+    groups.findForeign(offset) ? foreignJobReader : jobReader,
+    offset,
+  );
   if (record !== undefined && isStreamRecord(record.bytes, 0, record.bytes.length))
     return undefined;
   const copy: FoundCopy = { originalOffset: 0, start: 0 };
@@ -133,8 +143,9 @@ export async function appendedOffsetOf(
 
 /** Returns the identity of a job, if {@link appendedOffsetOf} knows it. */
 export async function identityAt(groups: LedGroups, offset: number): Promise<string | undefined> {
-  const appended = await appendedOffsetOf(groups.replica, offset);
-  return appended === undefined ? undefined : printJobId(groups.layout().index, appended);
+  const appended =
+    groups.findForeign(offset)?.originalOffset ?? (await appendedOffsetOf(groups.replica, offset));
+  return appended === undefined ? undefined : groups.jobIdOf(appended);
 }
 
 /** Whether the record is a delayed one that was canceled before it was due. */
@@ -273,10 +284,11 @@ async function isSuperseded(
   return false;
 }
 
-function otherRecord({ topic, layout }: LedGroups, offset: number): ProglogError {
+function otherRecord(groups: LedGroups, offset: number): ProglogError {
+  const { topic } = groups;
   return new ProglogError(
     "TOPIC_REPLACED",
-    `Cannot find job ${printJobId(layout().index, offset)} of topic "${topic}": the record at its offset was appended later, so the topic was probably deleted and created again`,
+    `Cannot find job ${groups.jobIdOf(offset)} of topic "${topic}": the record at its offset was appended later, so the topic was probably deleted and created again`,
     { metadata: { topic } },
   );
 }
@@ -289,14 +301,10 @@ function skippedTombstone({ topic }: LedGroups, group: string, offset: number): 
   );
 }
 
-function notAJob(
-  { topic, layout }: LedGroups,
-  offset: number,
-  originalOffset: number,
-): ProglogError {
+function notAJob(groups: LedGroups, offset: number, originalOffset: number): ProglogError {
   return new ProglogError(
     "FIELD_INVALID",
-    `Cannot use offset ${offset} of topic "${topic}": it is not a job, but belongs to job ${printJobId(layout().index, originalOffset)}`,
+    `Cannot use offset ${offset} of topic "${groups.topic}": it is not a job, but belongs to job ${groups.jobIdOf(originalOffset)}`,
     { metadata: { field: "offset" } },
   );
 }

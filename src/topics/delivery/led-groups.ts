@@ -3,17 +3,20 @@ import type { Clock } from "../../base/environment.ts";
 import { type ErrorMetadata, type InvariantError, ProglogError } from "../../base/errors.ts";
 import type { HasLevel } from "../../base/features.ts";
 import type { Generations } from "../../base/generations.ts";
+import { printJobId } from "../../base/job-identity.ts";
 import type { Reason } from "../../base/reasons.ts";
 import type { Replica } from "../../raft/replica.ts";
 import { refusalError, refuse } from "../definitions/errors.ts";
 import { GroupReader } from "../delays/views.ts";
 import { type DeliverCommand, endsHold, type GroupCommand } from "../groups/commands.ts";
+import type { ForeignJob } from "../groups/handover.ts";
+import type { PruneCommand } from "../groups/state/pruning.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { Group, GroupOutcome, GroupTable, LeaderClock } from "../groups/table.ts";
 import type { PartitionMachine } from "../replica/partition-machine.ts";
 import type { ProposedCommand } from "../state/commands.ts";
 import type { CommandOutcome } from "../state/partition-state.ts";
-import type { PruneCommand } from "../state/prune-commands.ts";
+import { originOf } from "../state/splits.ts";
 import type { DeadLetterMemory } from "./dead-letter-planner.ts";
 import { AppendTally } from "./gathering.ts";
 
@@ -108,6 +111,22 @@ export class LedGroups {
     const options = { bytes, headroomBytes: 0, makesRoom: count <= RESERVE_OFFSETS_MAX };
     const outcome = await this.#raft.propose({ kind: "prune", ...command }, options);
     if (outcome.kind === "refused") throw refusalError(outcome, this.topic);
+  }
+
+  /** The ID of the job that was appended at this offset. A split does not change it. */
+  jobIdOf(offset: number): string {
+    const { lineage } = this.replica.state;
+    return printJobId(lineage ? originOf(lineage, offset) : this.layout().index, offset);
+  }
+
+  /** Finds a job that another partition has inherited while it was running here: see `Handover.findForeign`. */
+  findForeign(offset: number): ForeignJob | undefined {
+    if (this.replica.state.lineage === undefined) return undefined;
+    for (const { state } of this.table.all()) {
+      const job = state.handover?.findForeign(offset);
+      if (job !== undefined) return job;
+    }
+    return undefined;
   }
 
   /** Yields the records of the appends and releases that are proposed and not applied yet. */

@@ -24,6 +24,9 @@ import {
   wordOf,
 } from "../../base/codec.ts";
 
+/** For this long after the split, a repeated Receive still gets the foreign records of its delivery. */
+const REPEAT_MS = 60_000;
+
 const OUTCOME_FIELDS = {
   offset: INTEGER,
   end: wordOf("outcome of a job", { done: 0, canceled: 1, waiting: 2, "dead-letter": 3 }),
@@ -62,6 +65,7 @@ type RunningJob = Decoded<typeof RUNNING_JOB>;
 
 const HANDOVER = struct({
   lastDeliveryId: INTEGER,
+  startMs: INTEGER,
   isFrozen: FLAG,
   isMarked: FLAG,
   running: listOf(RUNNING_JOB),
@@ -72,6 +76,8 @@ const HANDOVER = struct({
 export class Handover {
   /** The last delivery before the split. */
   readonly lastDeliveryId: number;
+  /** The time of the split, by the groups' clock. */
+  readonly startMs: number;
   /** This partition is a child. */
   isFrozen = false;
   /** Step 2 is complete. */
@@ -81,8 +87,14 @@ export class Handover {
   /** Only the parent has any. */
   readonly ended = new Map<number, NotedOutcome>();
 
-  constructor(lastDeliveryId: number) {
+  constructor(lastDeliveryId: number, startMs: number) {
     this.lastDeliveryId = lastDeliveryId;
+    this.startMs = startMs;
+  }
+
+  /** Whether the cleaner must leave the foreign records in the parent's files. */
+  needsRecords(nowMs: number): boolean {
+    return !this.isFrozen && nowMs < this.startMs + REPEAT_MS && this.foreignCount > 0;
   }
 
   get foreignCount(): number {
@@ -116,14 +128,13 @@ export class Handover {
 
   save(): Uint8Array {
     const [running, ended] = [[...this.running.values()], [...this.ended.values()]];
-    const { lastDeliveryId, isFrozen, isMarked } = this;
-    return encodeWith(HANDOVER, { lastDeliveryId, isFrozen, isMarked, running, ended });
+    return encodeWith(HANDOVER, { ...this, running, ended });
   }
 
   /** Reads what {@link save} wrote. @param isInFlight a state that was truncated lacks some of the records */
   static load(bytes: Uint8Array, isInFlight: (job: RunningJob) => boolean): Handover | undefined {
-    const { lastDeliveryId, isFrozen, isMarked, running, ended } = decodeWith(HANDOVER, bytes);
-    const handover = Object.assign(new Handover(lastDeliveryId), { isFrozen, isMarked });
+    const { lastDeliveryId, startMs, running, ended, ...flags } = decodeWith(HANDOVER, bytes);
+    const handover = Object.assign(new Handover(lastDeliveryId, startMs), flags);
     for (const job of running) if (isInFlight(job)) handover.running.set(job.offset, job);
     for (const outcome of ended) handover.ended.set(outcome.offset, outcome);
     return handover.running.size + handover.ended.size > 0 ? handover : undefined;

@@ -382,6 +382,12 @@ export class GroupTable {
     return [...this.#groups.values()].some(({ state }) => state.handover !== undefined);
   }
 
+  /** See `Handover.needsRecords`. */
+  get needsForeignRecords(): boolean {
+    const { nowMs } = this.#counters;
+    return [...this.#groups.values()].some(({ state }) => state.handover?.needsRecords(nowMs));
+  }
+
   /** Notes that the partition has been split: see `handover.ts`. */
   split(): void {
     if (this.isEmpty) return;

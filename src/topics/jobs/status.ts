@@ -29,6 +29,8 @@ function dueJobAt(groups: LedGroups, state: GroupState, { kind, offset, lane }: 
   const { startOffset, transactions } = groups.replica.state;
   const unknown = (unknownCause: UnknownCause): Job => ({ offset, state: "unknown", unknownCause });
   if (kind === "canceled" || isCanceled(state, offset)) return { offset, state: "canceled" };
+  const { handover } = state;
+  if (handover?.isFrozen && handover.running.get(offset)?.foreign) return unknown("removed");
   const isAhead = lane !== undefined && isUndelivered(state, offset, lane);
   const record = isAhead ? undefined : state.recordAt(offset);
   if (record !== undefined) return openJob(groups, state, record);
@@ -38,7 +40,8 @@ function dueJobAt(groups: LedGroups, state: GroupState, { kind, offset, lane }: 
   if (transactions.countCommitted(offset, offset + 1) === 0) return unknown("open-transaction");
   if (isAhead) return waitingJob(groups, state, offset, lane, 0);
   const ending = state.jobs.endingAt(offset);
-  if (ending === "canceled") return { offset, state: ending };
+  if (ending === "canceled")
+    return { offset, state: ending, ...(kind === "missing" && { lacksRecord: true }) };
   if (kind !== "stored") return unknown("removed");
   if (ending !== "done") return unknown(ending);
   // It may be a dead letter that was discarded for lack of memory.

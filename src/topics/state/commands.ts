@@ -34,6 +34,7 @@ import {
 } from "../groups/commands.ts";
 import { JOB_EFFECTS } from "../groups/jobs/commands.ts";
 import { KAFKA_OFFSET_CHANGE } from "../groups/kafka-offsets.ts";
+import { PRUNING } from "../groups/state/pruning.ts";
 import { NO_RECORDS } from "../records/runs.ts";
 import { SCHEDULE_REGISTRATION } from "../schedules/table.ts";
 import { TRANSACTION_COMMAND, type TransactionCommand } from "../transactions/commands.ts";
@@ -53,7 +54,6 @@ import {
 } from "./batches.ts";
 import { WALKED_DEADLINES } from "./deadlines.ts";
 import { ERASURE_STEP, PROMISED_ERASURE } from "./erasure-point.ts";
-import { PRUNING } from "./prune-commands.ts";
 import { RECORD_SIZES } from "./record-sizes.ts";
 import { ERASED_TOMBSTONES } from "./tombstone-removal.ts";
 

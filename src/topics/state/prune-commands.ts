@@ -1,27 +1,12 @@
 /* Step 6 of a split (ADR 109): drops the foreign records from the state, and holds back the commands that would use them. */
 
-import { type Decoded, FLAG, INTEGER, listOf, struct, TEXT } from "../../base/codec.ts";
 import { partitionOfKey } from "../../base/partitions.ts";
 import { type Refusal, refuse } from "../definitions/errors.ts";
-import { type GroupCommand, OFFSETS } from "../groups/commands.ts";
-import { FOREIGN_JOB } from "../groups/handover.ts";
+import type { GroupCommand } from "../groups/commands.ts";
+import type { PruneCommand } from "../groups/state/pruning.ts";
 import { keyOfSchedule } from "../schedules/occurrences.ts";
 import type { PartitionData } from "./partition-data.ts";
 import type { Lineage } from "./splits.ts";
-
-export const PRUNING = struct({
-  /** The foreign records. */
-  offsets: OFFSETS,
-  /** Those of them that are in flight. */
-  running: listOf(FOREIGN_JOB),
-  /** The lanes of one consumer group whose passed records are all foreign. */
-  group: TEXT,
-  lanes: listOf(INTEGER),
-  /** Sets `Lineage.isPruned`. */
-  isLast: FLAG,
-});
-
-export type PruneCommand = Decoded<typeof PRUNING>;
 
 /** The service tries again after this reason. */
 export const NOT_PRUNED: Refusal = refuse("NOT_LEADER", {});

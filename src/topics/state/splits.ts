@@ -54,8 +54,26 @@ export function parentOf({ partition, splits }: Lineage): number | undefined {
 }
 
 /** The split after which the partition that had appended the record at `offset` was divided first, if there is one. */
-export function splitAfter({ splits }: Lineage, offset: number): Split | undefined {
+export function splitAfter<S extends Pick<Split, "offset">>(
+  { splits }: { readonly splits: readonly S[] },
+  offset: number,
+): S | undefined {
   return splits.find((split) => offset < split.offset);
+}
+
+/** The partition to which the record at `offset` was appended. It is a part of the ID of a job. */
+export function originOf(lineage: Lineage, offset: number): number {
+  const { partition } = lineage;
+  return partition % (splitAfter(lineage, offset)?.countBefore ?? partition + 1);
+}
+
+/** Whether `heir` may have records that `partition`, or its ancestor, had before this split. */
+export function isHeir(
+  heir: number,
+  partition: number,
+  split: Pick<Split, "countBefore">,
+): boolean {
+  return heir % split.countBefore === partition % split.countBefore;
 }
 
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });

@@ -17,6 +17,8 @@ export interface Job extends Partial<Failure> {
   readonly originalOffset?: number | undefined;
   readonly state: JobState;
   readonly unknownCause?: UnknownCause;
+  /** It was canceled, but the partition lacks its record. After a split, another one may have run it again. */
+  readonly lacksRecord?: true;
   readonly attempts?: number;
   readonly dueTimeUs?: number | undefined;
   readonly leaseEndTimeUs?: number;

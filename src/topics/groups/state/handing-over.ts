@@ -8,7 +8,7 @@ export function beginHandover(data: GroupData): void {
   // Otherwise the parent could accept a late settlement of a record that a child delivers again.
   for (const record of data.kept.values()) record.deliveryId = NO_DELIVERY;
   data.revision += 1;
-  const handover = new Handover(data.counters.lastDeliveryId);
+  const handover = new Handover(data.counters.lastDeliveryId, data.nowMs);
   const running = data.openRecords().filter(({ status }) => status === IN_FLIGHT);
   for (const { offset, deliveryId } of running.sort((left, right) => left.offset - right.offset))
     handover.running.set(offset, {

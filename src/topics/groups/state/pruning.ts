@@ -1,8 +1,25 @@
 /* Drops what a split has given to other partitions from a consumer group. `delivery/pruner.ts` finds it. */
 
-import type { ForeignJob } from "../handover.ts";
+import { type Decoded, FLAG, INTEGER, listOf, struct, TEXT } from "../../../base/codec.ts";
+import { OFFSETS } from "../commands.ts";
+import { FOREIGN_JOB, type ForeignJob } from "../handover.ts";
 import type { Lane } from "../lane.ts";
 import type { GroupData } from "./data.ts";
+
+/** The fields of the partition's command `prune`. */
+export const PRUNING = struct({
+  /** The foreign records. */
+  offsets: OFFSETS,
+  /** Those of them that are in flight. */
+  running: listOf(FOREIGN_JOB),
+  /** The lanes of one consumer group whose passed records are all foreign. */
+  group: TEXT,
+  lanes: listOf(INTEGER),
+  /** Sets `Lineage.isPruned`. */
+  isLast: FLAG,
+});
+
+export type PruneCommand = Decoded<typeof PRUNING>;
 
 /** The part of a command that concerns one consumer group. */
 export interface Pruning {
