@@ -91,8 +91,8 @@ export const TOPIC_SETTINGS = {
     max: PARTITION_COUNT_MAX,
     fallback: 1,
     isFixed: true,
-    help: "Number of partitions. It cannot be changed if the topic has several and is partitioned by key.",
-    hint: "Number of partitions. With more than one, it is final if they are selected by key. The other settings apply to each partition.",
+    help: "Number of partitions. More can be added later.",
+    hint: "Number of partitions. More can be added later. The other settings apply to each partition.",
   },
   partitioning: {
     tag: 16,

@@ -1,13 +1,14 @@
 import { useState } from "preact/hooks";
 import { PARTITION_COUNT_MAX } from "../base/partitions.ts";
-import { Partitioning } from "../gen/proglog/v1/topic_service_pb.ts";
 import { Dialog, Form } from "./parts.tsx";
 import { topics } from "./session.ts";
 import type { Layout } from "./topic-state.ts";
 
 const EFFECT = "More partitions spread the load over more servers. They cannot be removed.";
-const BY_KEY =
-  "This topic cannot grow, because each key must keep its partition. Create a topic with more partitions, and copy the records.";
+const SPLIT =
+  "Each partition is split while the topic stays in use, and every key keeps its records and its order.";
+const BY_CLIENT =
+  "Existing records stay where they are, so later records of a key may go to another partition and be processed before the earlier ones.";
 
 /** Raises the number of a topic's partitions. */
 export function AddingPartitions(props: {
@@ -16,40 +17,31 @@ export function AddingPartitions(props: {
 }) {
   const { name: topic, partitionCount, isByKey } = props.layout;
   const [isOpen, setOpen] = useState(false);
-  const isFixed = partitionCount > 1 && isByKey;
+  const step = isByKey ? partitionCount : 1;
   const send = async (fields: FormData) => {
-    const partitions = Number(fields.get("total"));
-    await topics.addPartitions({ topic, partitions, partitioning: Partitioning.CLIENT });
+    await topics.addPartitions({ topic, partitions: Number(fields.get("total")) });
     setOpen(false);
     props.onChange();
   };
-  if (partitionCount === PARTITION_COUNT_MAX) return null;
+  if (partitionCount + step > PARTITION_COUNT_MAX) return null;
   return (
     <div class="card bar settings">
-      <p class="soft gap">{isFixed ? BY_KEY : EFFECT}</p>
-      <button type="button" disabled={isFixed} onClick={() => setOpen(true)}>
+      <p class="soft gap">{EFFECT}</p>
+      <button type="button" onClick={() => setOpen(true)}>
         Add partitions…
       </button>
       {isOpen && (
         <Dialog title={`Add partitions to ${topic}`} onClose={() => setOpen(false)}>
-          <p>
-            This cannot be undone. Existing records stay where they are, so later records of a key
-            may go to another partition and be processed before the earlier ones.
-          </p>
-          {partitionCount === 1 && (
-            <p class="warning">
-              The topic will be partitioned by client. HTTP streams, conditions and API requests
-              with a key must then name a partition.
-            </p>
-          )}
+          <p>This cannot be undone. {isByKey ? SPLIT : BY_CLIENT}</p>
           <Form action="Add partitions" onSend={send}>
             <label>
-              Total number of partitions (now {partitionCount})
+              Total number of partitions ({step > 1 ? "a multiple of" : "now"} {partitionCount})
               <input
                 name="total"
                 type="number"
                 required
-                min={partitionCount + 1}
+                min={partitionCount + step}
+                step={step}
                 max={PARTITION_COUNT_MAX}
               />
             </label>

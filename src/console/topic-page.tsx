@@ -6,6 +6,7 @@ import {
 } from "../base/archive-status.ts";
 import { describeErasure } from "../base/erasure-status.ts";
 import { namePartitions } from "../base/partitions.ts";
+import { describeSplit } from "../base/split-status.ts";
 import {
   canRemoveRecords,
   countAll,
@@ -58,6 +59,7 @@ export function TopicPage(props: {
   const differing = partitions.flatMap((one) => (one.settingsDiffer ? one.partition : []));
   const damage = value && describeArchiveDamage(verificationsOf(value));
   const erasure = value === undefined ? [] : describeErasure(value, clockTime);
+  const split = value === undefined ? [] : describeSplit(value, size);
   const hasTransactions = [value, ...partitions].some((one) => one?.status?.openTransactions);
   /** The partitions of the deleted topic that the archive has missed. */
   const [unarchived, setUnarchived] = useState<readonly string[]>();
@@ -92,6 +94,11 @@ export function TopicPage(props: {
       )}
       {damage !== undefined && (
         <p class="warning">The archive has damage that could not be repaired: {damage}.</p>
+      )}
+      {split.length > 0 && (
+        <p class="soft note" role="status">
+          The partitions are being split: {split.join("; ")}.
+        </p>
       )}
       {erasure.length > 0 && (
         <p class="soft note">Erasure of deleted keys: {erasure.join("; ")}.</p>

@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { recipe } from "../support/recipe.ts";
 import { follow } from "./support/follow.ts";
 
-// Goal: the manual's commands for loading, replacing, trimming and deleting topics work on three servers, also with
+// Goal: the manual's commands for loading, trimming and deleting topics work on three servers, also with
 // partitions. Method: one shell runs the blocks as they stand in the manual.
 
 const CLUSTER = `
@@ -24,28 +24,6 @@ until [ "$(proglog cluster servers | grep -c ' up ')" = 3 ]; do sleep 0.2; done
 function linesOf(word: string, printed: string): string[] {
   return [...printed.matchAll(new RegExp(`^${word} (.*)$`, "gm"))].map(([, rest = ""]) => rest);
 }
-
-test("a replaced topic repeats no job, and its delayed jobs run once in the old one", async () => {
-  const printed = await follow(`${CLUSTER}
-proglog queue create orders billing --partitions 2
-proglog produce orders --key a -m finished
-proglog consume orders --group billing
-for job in waiting canceled; do proglog produce orders --key $job -m $job --delay 1h; done
-id() { proglog queue delayed orders | awk "/$1/ { print \\$1 }"; }
-proglog job cancel orders billing $(id canceled) --yes
-${recipe("concepts/partitions", "replace-topic")}
-proglog consume orders-v2 --format 'copied %v\\n'
-proglog queue delayed orders-v2 -o json | sed 's/^/delayed /'
-proglog produce orders-v2 --key a -m later
-proglog consume orders-v2 --group billing --format 'new %v\\n'
-proglog job reschedule orders billing $(id waiting)
-proglog consume orders --group billing --follow --count 1 --format 'old %v\\n'
-`);
-  assert.deepEqual(linesOf("copied", printed).sort(), ["finished", "waiting"]);
-  assert.deepEqual(linesOf("delayed", printed), []);
-  assert.deepEqual(linesOf("new", printed), ["later"]);
-  assert.deepEqual(linesOf("old", printed), ["waiting"]);
-});
 
 test("the runbooks work with a partitioned topic, which is then deleted", async () => {
   const printed = await follow(`${CLUSTER}

@@ -9,6 +9,7 @@ import { UsageError } from "../../base/command-errors.ts";
 import { describeErasure } from "../../base/erasure-status.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { parsePartitionName, partitionName } from "../../base/partitions.ts";
+import { describeSplit } from "../../base/split-status.ts";
 import { printSize } from "../../base/units.ts";
 import type { Failure } from "../../client-core/failure.ts";
 import { countAll, printRecordCount, recordCountOf } from "../../client-core/removals.ts";
@@ -357,6 +358,7 @@ function describeTopic(answer: GetTopicResponse): readonly (readonly Cell[])[] {
     ["id", topic?.id ?? ""],
     ["created", topic === undefined ? "" : printCreateTime(topic)],
     ...(partitions.length === 0 ? describeStatus(status) : describeTotals(statusesOf(answer))),
+    ...describeSplit(answer, printSizeRoughly).map((text) => ["split", text]),
     ...describeErasure(answer, (timeUs) => printTime(Number(timeUs))).map((text) => [
       "erasure",
       text,

@@ -1,9 +1,10 @@
 import { namePartitions } from "../../base/partitions.ts";
+import { describeSplit } from "../../base/split-status.ts";
 import type { Group } from "../../gen/proglog/v1/group_service_pb.ts";
 import { ReadConsistency } from "../../gen/proglog/v1/record_pb.ts";
 import { failureOf } from "../client/failure.ts";
 import { getTopic, listGroups } from "../partitions.ts";
-import { plural } from "../results.ts";
+import { plural, printSizeRoughly } from "../results.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { type Diagnosis, fine, problem, warning } from "./diagnosis.ts";
 import { faultsOf } from "./partition-reports.ts";
@@ -42,6 +43,11 @@ async function* examineTopic(server: ServerConnection, topic: string): AsyncGene
     if (unknown.length > 0) {
       const fix = `Start the servers that are down. To see them, run proglog topic describe ${topic}.`;
       yield warning(CHECK, `${of(unknown)} cannot be checked`, fix);
+    }
+    const left = describeSplit(answer, printSizeRoughly);
+    if (left.length > 0) {
+      const fix = `It finishes by itself while all replicas are running. To follow it, run proglog topic add-partitions ${topic} --total ${answer.partitions.length}.`;
+      yield warning(CHECK, `the split of topic ${topic} is unfinished: ${left.join("; ")}`, fix);
     }
     if (differing.length > 0) {
       const fix = `Repeat the last proglog topic update ${topic}. To compare, run proglog topic get ${topic} --partition ${differing[0]}.`;

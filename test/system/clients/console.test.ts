@@ -848,20 +848,25 @@ describe("the console", () => {
     await dialog.getByText("There are no records before that position.").waitFor();
   });
 
-  test("partitions are added, but not to a topic that is partitioned by key", async () => {
-    const { topics } = server.clients();
-    await topics.createTopic({ topic: "fixed", settings: { partitions: 2 } });
-    await visit("#/topics/fixed/settings");
-    await page.getByText("This topic cannot grow").waitFor();
-    await topics.createTopic({ topic: "growing" });
+  test("a topic is split, and shows its progress until a running job has ended", async () => {
+    const { groups, log, topics } = server.clients();
+    const names = { topic: "growing", group: "slow" };
+    const { topic } = names;
+    await topics.createTopic({ topic });
+    await groups.createGroup(names);
+    await log.produce({ topic, records: [{ key: Buffer.from("key-0") }] });
+    await groups.receive({ ...names, member: "m", sequence: 1n });
     await visit("#/topics/growing/settings");
     await button("Add partitions…").click();
-    await page.getByText("will be partitioned by client").waitFor();
-    await page.getByLabel("Total number of partitions").fill("3");
+    await page.getByLabel("Total number of partitions").fill("4");
     await dialogButton("Add partitions").click();
-    await page.getByText("3, by client").waitFor();
+    await page.getByText("4, by key").waitFor();
+    const progress = page.getByText("The partitions are being split");
+    await progress.filter({ hasText: "jobs and transactions that were running" }).waitFor();
+    await groups.deleteGroup(names);
+    await progress.waitFor({ state: "detached" });
     await visit("");
-    for (const topic of ["fixed", "growing"]) await topics.deleteTopic({ topic });
+    await topics.deleteTopic({ topic });
   });
 
   const article = (name: string) => page.getByRole("article", { name, exact: true });

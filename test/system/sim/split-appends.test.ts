@@ -39,7 +39,7 @@ async function valuesOf({ rpc }: PartitionedClients, topic: string): Promise<str
 }
 
 for (const partitioning of [Partitioning.KEY, Partitioning.CLIENT]) {
-  const kind = `by ${Partitioning[partitioning]?.toLowerCase()}`;
+  const kind = partitioning === Partitioning.KEY ? "by key" : "by client";
 
   test(`a retry after a growth is stored once, in a topic that is partitioned ${kind}`, () =>
     simulated(1, 3, async (world) => {
@@ -103,7 +103,7 @@ for (const partitioning of [Partitioning.KEY, Partitioning.CLIENT]) {
         const input = (async function* () {
           yield { batches };
         })();
-        for await (const { results } of log.produceStream(input))
+        for await (const { acknowledgements: results } of log.produceStream(input))
           acknowledged.push(
             ...results.map(({ firstOffset, duplicate }) => [firstOffset, duplicate]),
           );
