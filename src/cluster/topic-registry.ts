@@ -50,6 +50,7 @@ import { ClusterBackups } from "./backup/backups.ts";
 import type { LocalNode } from "./local-node.ts";
 import type { TrimHold } from "./maintenance/trim-hold.ts";
 import type { NodeView } from "./node-view.ts";
+import { checkNoOrderedBacklog } from "./ordered-backlog.ts";
 import { type AcceptedOutcome, foreignOutcome } from "./replicas/catalogue-replica.ts";
 import type { LocalReplica } from "./replicas/reconciler.ts";
 import { checkGrowth, isSplit } from "./topic-growth.ts";
@@ -266,6 +267,7 @@ export class TopicRegistry implements Topics {
     if (count === 0) return partitionCount;
     checkGrowth(this.#node, first, growth);
     const splits = isSplit(first, growth);
+    if (!splits) await checkNoOrderedBacklog(this.#node, this.#view.transactions, first);
     const groups = splits ? [] : [...machine.state.groups.all()];
     const encoded = new ByteWriter();
     FIRST_GROUPS.write(encoded, groups);

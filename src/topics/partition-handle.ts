@@ -52,7 +52,7 @@ import { RECORD_IDS_MAX } from "./producers/record-ids.ts";
 import { TemporaryProducers } from "./producers/temporary-producers.ts";
 import type { PartitionReader } from "./reading/reader.ts";
 import type { DeduplicationStatus, KafkaProducerBatch, UnchangedKeys } from "./records/appends.ts";
-import { NEVER_UNCHANGED } from "./records/appends.ts";
+import { movedIdsOf, NEVER_UNCHANGED } from "./records/appends.ts";
 import { keptTombstonesOf, type MarkedRecords, markTombstones } from "./records/erasing-mark.ts";
 import { deletedKeysOf } from "./records/id-hashes.ts";
 import { hashOfKey, toNumber } from "./records/key-hash.ts";
@@ -490,6 +490,7 @@ export class PartitionHandle implements Partition {
       fencingScope,
       unchanged: unchanged && !misrouted ? this.#conditionOf(unchanged) : undefined,
       annotations: annotated?.annotations,
+      movedIds: movedIdsOf(batch.options),
       tombstones,
       deletedKeys,
       streamRecords,

@@ -1,9 +1,13 @@
 import type { Abortable } from "../../base/abortable.ts";
+import { encodeText } from "../../base/bytes.ts";
 import type { Clock } from "../../base/environment.ts";
-import { hasReason } from "../../base/errors.ts";
+import { elementAt, hasReason, ProglogError } from "../../base/errors.ts";
 import { Semaphore } from "../../base/semaphore.ts";
+import { indexOfClaimed } from "../../topics/key-claims.ts";
 import { findLastRecords, findVersions } from "../../topics/key-versions.ts";
+import type { BatchAnnotations, FoundId } from "../../topics/records/annotations.ts";
 import { NEVER_UNCHANGED } from "../../topics/records/appends.ts";
+import { hashOfId } from "../../topics/records/id-hashes.ts";
 import { checkKeyBelongs } from "../../topics/records/partitioning.ts";
 import type { ReadReserver } from "../../topics/records/read-waiter.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
@@ -32,6 +36,50 @@ export class KeyCalls {
     handle.splitGate.check(partitionCount);
     for (const key of keys) checkKeyBelongs(handle.partition, key);
     return found;
+  }
+
+  async findClaimed(
+    replica: LocalReplica,
+    { keys, partitionCount }: RequestOf<"findClaimed">,
+    caller: Abortable,
+  ): Promise<ResponseOf<"findClaimed">> {
+    // Until it knows of the growth, it claims no keys.
+    if (replica.handle.splitGate.partitionCount < partitionCount) throw notReady(replica);
+    // A claim ends only when its record can be found, so this comes first.
+    const isClaimed = indexOfClaimed(replica.handle, keys) >= 0;
+    return {
+      ...(await this.findVersions(replica, { keys, countsOpen: false }, caller)),
+      isClaimed,
+    };
+  }
+
+  /** Only an entry can tell whether an ID still counts, so this proposes the records whose IDs the partition has. */
+  async findIds(
+    replica: LocalReplica,
+    { options = [], records, writer }: RequestOf<"findIds">,
+    caller: Abortable,
+  ): Promise<ResponseOf<"findIds">> {
+    await replica.handle.confirm({ caller });
+    const ids = new Map(options.map(({ id = "", index }) => [index, id]));
+    const verify = async (known: readonly FoundId[]): Promise<FoundId[]> => {
+      if (known.length === 0) return [];
+      const batch = {
+        records: known.map(({ index }) => elementAt(records, index)),
+        options: known.map((one, index) => ({ index, id: ids.get(one.index) })),
+        writer,
+      };
+      const repeats = await this.findRepeats(replica, batch, caller);
+      if (repeats)
+        return repeats.map(({ index, offset }) => ({ ...elementAt(known, index), offset }));
+      const half = known.length >> 1;
+      if (half === 0) return [];
+      return (await Promise.all([known.slice(0, half), known.slice(half)].map(verify))).flat();
+    };
+    const hashes = Array.from(ids, ([index, id]) => ({
+      index,
+      hash: hashOfId(elementAt(records, index), encodeText(id)),
+    }));
+    return await verify(await findKnownIds(replica, hashes));
   }
 
   async findRepeats(
@@ -93,4 +141,24 @@ export class KeyCalls {
       },
     };
   }
+}
+
+/** Searches the table, and the index of evicted IDs. Those that it finds may have expired or ended. */
+async function findKnownIds(replica: LocalReplica, ids: BatchAnnotations["ids"]) {
+  const { idIndex, state } = replica.machine;
+  const found: FoundId[] = [];
+  const missing = ids.filter(({ hash, index }) => {
+    const known = state.ids.find(hash);
+    if (known !== undefined) found.push({ index, offset: known.offset, timeUs: known.timeUs });
+    return known === undefined;
+  });
+  const { firstOffset: from = 0, endOffset: before = 0 } = state.ids.evicted ?? {};
+  if (missing.length === 0 || before === 0) return found;
+  if (idIndex === undefined) throw notReady(replica);
+  return found.concat(await idIndex.find(missing, { from, before }, replica.raft.isSole));
+}
+
+function notReady({ entry }: LocalReplica): ProglogError {
+  const metadata = { topic: entry.name, outcome: "none" };
+  return new ProglogError("NOT_LEADER", "Its leader is not ready yet", { metadata });
 }

@@ -2,6 +2,7 @@
  * What the leaders of partitions ask each other about transactions, with PeerService.CallTransactions. One such call
  * carries several requests. What a kind of request holds never changes: something new needs a new kind.
  */
+
 import {
   BYTES,
   type Codec,
@@ -16,6 +17,7 @@ import {
 } from "../../base/codec.ts";
 import { TRANSACTION_SETTLEMENT } from "../../topics/groups/commands.ts";
 import { PENDING_OFFSET } from "../../topics/groups/kafka-offsets.ts";
+import { FOUND_IDS } from "../../topics/records/annotations.ts";
 import type { RecordOptions } from "../../topics/records/appends.ts";
 import { SPLIT } from "../../topics/state/splits.ts";
 import {
@@ -146,6 +148,16 @@ export const TRANSACTION_CALLS = {
   },
   /** Appends nothing. The response is absent unless all records repeat an ID. */
   findRepeats: { tag: 56, request: BATCH, response: optional(DUPLICATES) },
+  /** As `findVersions`, and whether one of the keys is claimed. The leader must know that the topic has so many partitions. */
+  findClaimed: {
+    tag: 81,
+    request: struct({ keys: listOf(BYTES), partitionCount: INTEGER }),
+    response: struct({ since: INTEGER, versions: listOf(optional(VERSION)), isClaimed: FLAG }),
+  },
+  /** Appends nothing. The response has the records that repeat an ID. */
+  findIds: { tag: 82, request: BATCH, response: FOUND_IDS },
+  /** See `findOrderedBacklog`. */
+  findOrderedBacklog: { tag: 90, request: NOTHING, response: optional(TEXT) },
   /** Appends the copies of tombstones. */
   appendCopies: { tag: 57, request: BATCH, response: NOTHING },
   /** The time is absent if the record has been removed. */

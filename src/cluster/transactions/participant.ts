@@ -3,6 +3,7 @@ import { hasReason } from "../../base/errors.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { cannotLookBack, refusalError, refuse } from "../../topics/definitions/errors.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/definitions/names.ts";
+import { indexOfClaimed } from "../../topics/key-claims.ts";
 import { hashesOf } from "../../topics/partition-handle.ts";
 import type { UnchangedKeys } from "../../topics/records/appends.ts";
 import { checkKeyBelongs } from "../../topics/records/partitioning.ts";
@@ -180,7 +181,10 @@ async function check(
   handle.splitGate.check();
   for (const condition of conditions) {
     for (const key of condition.keys) checkKeyBelongs(handle.partition, key);
-    const refusal = state.conflict(hashesOf(condition), conflicts);
+    const keyNumber = indexOfClaimed(handle, condition.keys);
+    const claim = { unchangedSince: condition.since, keyNumber, offset: state.nextOffset };
+    const refusal =
+      keyNumber < 0 ? state.conflict(hashesOf(condition), conflicts) : refuse("KEY_CHANGED", claim);
     if (refusal !== undefined) throw refusalError(refusal, entry.name);
   }
   return state.nextOffset;

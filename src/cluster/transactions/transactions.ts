@@ -3,6 +3,7 @@ import { assert, ProglogError } from "../../base/errors.ts";
 import type { Enlistment } from "../../topics/transactions/commands.ts";
 import { Cuts } from "../cuts/cuts.ts";
 import type { LocalNode } from "../local-node.ts";
+import { findOrderedBacklog } from "../ordered-backlog.ts";
 import { PartitionLeaders } from "../partition-leaders.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { Administration } from "./administration.ts";
@@ -66,6 +67,9 @@ export class Transactions implements ClusterTransactions {
       },
       findVersions: (topic, request, caller) => keys.findVersions(topic, request, caller),
       findRepeats: (topic, request, caller) => keys.findRepeats(topic, request, caller),
+      findClaimed: (topic, request, caller) => keys.findClaimed(topic, request, caller),
+      findIds: (topic, request, caller) => keys.findIds(topic, request, caller),
+      findOrderedBacklog: (topic, _request, caller) => findOrderedBacklog(topic, caller),
       appendCopies: (topic, request, caller) => keys.appendCopies(topic, request, caller),
       describeRecord: (topic, request) => keys.describeRecord(topic, request),
       isLive: (topic, { number }, caller) => this.#isLive(topic, number, caller),

@@ -8,6 +8,7 @@ import {
 } from "@bufbuild/protobuf";
 import { ByteWriter } from "../../base/bytes.ts";
 import { formatCursor } from "../../base/cursor.ts";
+import { parsePartitionName } from "../../base/partitions.ts";
 import {
   CONSUME_RESPONSE_RECORDS_NUMBER,
   CONSUMED_RECORD_APPEND_TIME_UNIX_US_NUMBER,
@@ -32,6 +33,7 @@ import { writeResumeToken } from "../../service/log/deletion-progress.ts";
 import type { DeletedCounts, DeleteKeysRequest } from "../../service/log/deletion-tally.ts";
 import type { LatestRequest, LatestResult } from "../../service/log/latest.ts";
 import type { ListKeysRequest, ListKeysResult } from "../../service/log/list-keys.ts";
+import type { Produced } from "../../service/log/produced.ts";
 import type { ReadRequest, ReadResult } from "../../service/log/read.ts";
 import type { RemoteLog, RemoteTailRequest } from "../../service/log/remote-log.ts";
 import type { End, Selection, Start } from "../../service/log/selection.ts";
@@ -60,12 +62,13 @@ export class GrpcRemoteLog implements RemoteLog {
     this.#client = client;
   }
 
-  async append(attempt: Attempt, request: AppendRequest): Promise<Acknowledgement> {
+  async append(attempt: Attempt, request: AppendRequest): Promise<Produced> {
     const { output } = METHODS.produce;
     const response = fromBinary(
       output,
       await this.#call(attempt, METHODS.produce, encodeAppend(request)),
     );
+    const repeated = new Set(response.duplicateRecords.map(({ index }) => index));
     return {
       firstOffset: Number(response.firstOffset),
       lastOffset: Number(response.lastOffset),
@@ -73,6 +76,13 @@ export class GrpcRemoteLog implements RemoteLog {
       durability: DURABILITIES.get(response.durability) ?? "not-synced",
       duplicate: response.duplicate,
       ...(response.partition !== undefined && { partition: response.partition }),
+      ...(response.records.length > 0 && {
+        records: response.records.map(({ offset, partition }, index) => ({
+          offset: Number(offset),
+          partition,
+          isDuplicate: repeated.has(index),
+        })),
+      }),
       ...(response.hasLimitedGroup && { hasLimitedGroup: true }),
       ...(response.duplicateRecords.length > 0 && {
         duplicates: response.duplicateRecords.map(({ index, offset }) => ({
@@ -105,6 +115,7 @@ export class GrpcRemoteLog implements RemoteLog {
     const message = encode(input, {
       ...toTopicFields(request),
       keys: [...keys],
+      onePartition: isPart(request),
       maxBytes,
       consistency: toConsistencyField(request),
       ...(readOffset !== undefined && { readOffset: BigInt(readOffset) }),
@@ -253,6 +264,11 @@ function toTopicFields({ topic, topicId = 0 }: TopicRequest) {
   return { topic, topicId: BigInt(topicId) };
 }
 
+/** A server that names a partition answers for the others itself. */
+function isPart({ topic }: TopicRequest): boolean {
+  return parsePartitionName(topic) !== undefined;
+}
+
 export function toConsistencyField({ consistency }: ConsistentRead): ReadConsistency {
   if (consistency === undefined) return ReadConsistency.UNSPECIFIED;
   return consistency === "leader" ? ReadConsistency.LINEARIZABLE : ReadConsistency.COMMITTED;
@@ -261,6 +277,7 @@ export function toConsistencyField({ consistency }: ConsistentRead): ReadConsist
 function toSelectionFields(selection: Selection) {
   return {
     ...toTopicFields(selection),
+    onePartition: isPart(selection),
     key: selection.key,
     keyIsPrefix: selection.isPrefix === true,
     start: toStartField(selection.start),

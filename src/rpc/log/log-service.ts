@@ -31,8 +31,12 @@ import { DELETE_KEYS_METHOD } from "./delete-keys.ts";
 import { GET_LATEST_METHOD } from "./get-latest.ts";
 import { LIST_KEYS_METHOD } from "./list-keys.ts";
 import { ProduceScanner, toAppendRequest } from "./produce-request.ts";
-import { encodeProduced } from "./produced-records.ts";
-import { encodeConsumeResponse, encodeProduceStreamResponse, sizesFor } from "./responses.ts";
+import {
+  encodeConsumeResponse,
+  encodeProduceResponse,
+  encodeProduceStreamResponse,
+  sizesFor,
+} from "./responses.ts";
 import { type Filtered, toSelection } from "./selection.ts";
 import { consumeStream } from "./tail-method.ts";
 
@@ -77,7 +81,7 @@ function produce(
       return { ...request, options: withIds(request, key), sharedId: key, isRewritten: true };
     },
     toForward: (body, request) => (request.isRewritten ? encodeAppend(request) : body),
-    encode: encodeProduced,
+    encode: encodeProduceResponse,
     addLeader: withLeaderHint,
   };
 }

@@ -1,4 +1,5 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
+
 import { BufferPool } from "../../base/buffer-pool.ts";
 import { ByteWriter, readU32, varintSize, viewOf, writeVarint } from "../../base/bytes.ts";
 import { MIB } from "../../base/units.ts";
@@ -35,12 +36,16 @@ import {
   PRODUCE_RESPONSE_HAS_LIMITED_GROUP_TAG,
   PRODUCE_RESPONSE_LAST_OFFSET_TAG,
   PRODUCE_RESPONSE_PARTITION_TAG,
+  PRODUCE_RESPONSE_RECORDS_TAG,
   PRODUCE_STREAM_RESPONSE_ACKNOWLEDGEMENTS_TAG,
+  PRODUCED_RECORD_OFFSET_TAG,
+  PRODUCED_RECORD_PARTITION_TAG,
 } from "../../gen/fields.ts";
 import { Durability } from "../../gen/proglog/v1/record_pb.ts";
 import { copyBytes, partOf } from "../../platform/copy-bytes.ts";
 import { CONSUME_BYTES_MAX, CONSUME_JSON_BYTES_MAX } from "../../service/limits.ts";
 import type { LatestResult } from "../../service/log/latest.ts";
+import type { Produced } from "../../service/log/produced.ts";
 import {
   type Measure,
   type MeasuredRun,
@@ -92,8 +97,9 @@ const DURABILITIES = {
 /** Responses are written here until their length is known. */
 const scratch = new Uint8Array(ENVELOPE_HEADER_BYTES + RESPONSE_BYTES_MAX);
 
-export function encodeProduceResponse(acknowledgement: Acknowledgement): Encoded {
-  if (acknowledgement.duplicates !== undefined) return encodedOf(encodeLong(acknowledgement));
+export function encodeProduceResponse(acknowledgement: Produced): Encoded {
+  if ((acknowledgement.duplicates ?? acknowledgement.records) !== undefined)
+    return encodedOf(encodeLong(acknowledgement));
   const end = writeResponse(scratch, ENVELOPE_HEADER_BYTES, acknowledgement);
   writeHeader(scratch, 0, 0, end - ENVELOPE_HEADER_BYTES);
   return new EnvelopedBytes(scratch.slice(0, end));
@@ -118,13 +124,18 @@ export function encodeProduceStreamResponse(acknowledgements: readonly Acknowled
   return encodedOf(bytes.subarray(0, at));
 }
 
-/** A ProduceResponse of any length, with its duplicate records. */
-function encodeLong(answer: Acknowledgement): Uint8Array {
+/** A ProduceResponse of any length, with its duplicate records and the position of each record. */
+function encodeLong(answer: Produced): Uint8Array {
   const message = new ByteWriter().raw(scratch.subarray(0, writeResponse(scratch, 0, answer)));
   for (const { index, offset } of answer.duplicates ?? []) {
     const middle = writeVarintField(scratch, 0, DUPLICATE_RECORD_INDEX_TAG, index);
     const end = writeVarintField(scratch, middle, DUPLICATE_RECORD_OFFSET_TAG, offset);
     message.u8(PRODUCE_RESPONSE_DUPLICATE_RECORDS_TAG).sized(scratch.subarray(0, end));
+  }
+  for (const { offset, partition = 0 } of answer.records ?? []) {
+    message.u8(PRODUCE_RESPONSE_RECORDS_TAG).varint(2 + varintSize(partition) + varintSize(offset));
+    message.u8(PRODUCED_RECORD_PARTITION_TAG).varint(partition);
+    message.u8(PRODUCED_RECORD_OFFSET_TAG).varint(offset);
   }
   return message.bytes;
 }

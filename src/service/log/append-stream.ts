@@ -272,7 +272,7 @@ export class AppendPipeline {
       this.#earlier = earlier;
       this.#partitionCount ??= topic.splitGate?.partitionCount;
       const options = { span, sender, owner, partitionCount: this.#partitionCount };
-      const waits = earlier === undefined && readsFirst(topic, batch);
+      const waits = earlier === undefined && readsFirst(topic, batch, sender);
       let answering: Promise<Acknowledgement>;
       if (earlier !== undefined) answering = answerRetry(topic, earlier, batch, options);
       else if (waits && this.#last !== undefined)

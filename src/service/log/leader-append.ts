@@ -1,13 +1,19 @@
 /* Appends a checked batch to a partition that this server leads, for Produce and ProduceStream. */
+
 import type { RecordSpans } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
-import type { PartitionOfTopic } from "../../topics/records/partitioning.ts";
+import type { RecordOptions } from "../../topics/records/appends.ts";
+import type { PartitionedTopic, PartitionOfTopic } from "../../topics/records/partitioning.ts";
+import { namesStates } from "../../topics/records/stream-records.ts";
 import type { Acknowledgement, Appending, Partition } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
 import { appendExpecting, type ExpectingBatch, judge, tryAppend } from "./expected-append.ts";
+import { findMovedIds, type MovedId, recentCountsOf } from "./moved-ids.ts";
+import { appendIfHolder, grownByClient } from "./moved-keys.ts";
 import { appendBatch } from "./narrow-append.ts";
-import { afterSomeParts } from "./sub-batch.ts";
+import { type Produced, placesOf } from "./produced.ts";
+import { afterSomeParts, SubBatches } from "./sub-batch.ts";
 import { TombstoneCopies } from "./tombstone-copies.ts";
 
 export interface LeaderBatch extends ExpectingBatch {
@@ -17,11 +23,78 @@ export interface LeaderBatch extends ExpectingBatch {
 }
 
 /** Whether a batch looks keys up before it is proposed. It must then follow the earlier batches, and later ones must wait. */
-export function readsFirst(topic: Partition, batch: LeaderBatch): boolean {
-  return batch.expected !== undefined || sourceOfCopies(topic, batch) !== undefined;
+export function readsFirst(topic: Partition, batch: LeaderBatch, context: RequestContext): boolean {
+  if (batch.expected !== undefined || sourceOfCopies(topic, batch) !== undefined) return true;
+  const grown = topic.partition?.topic;
+  if (grown?.generations === undefined || grown.isByKey) return false;
+  return batch.unchanged !== undefined || countsToAsk(grown, topic, batch, context).length > 0;
+}
+
+/** The earlier numbers of partitions under which the IDs of a batch may have been stored. */
+function countsToAsk(
+  grown: PartitionedTopic,
+  { info }: Partition,
+  { options }: LeaderBatch,
+  context: RequestContext,
+): number[] {
+  if (!options?.some(({ id }) => id)) return [];
+  return recentCountsOf(grown, context, info.effectiveSettings.deduplicationWindowMs);
 }
 
 export function appendAtLeader(
+  node: NodeSource,
+  topic: Partition,
+  batch: LeaderBatch,
+  options: Appending,
+  context: RequestContext,
+): Promise<Produced> {
+  const isByClient = topic.partition?.topic.isByKey === false;
+  const grown = isByClient ? grownByClient(node.view, topic.info.name) : undefined;
+  // The HTTP streams of such a topic belong to one partition each.
+  if (grown === undefined || batch.unchanged?.keys.some(namesStates))
+    return appendWithCopies(node, topic, batch, options, context);
+  return appendAfterGrowth(node, [grown, topic], batch, options, context);
+}
+
+/** Lets the record IDs and the conditions of a batch cover the partitions that its keys had before. */
+async function appendAfterGrowth(
+  node: NodeSource,
+  [grown, topic]: readonly [PartitionedTopic, Partition],
+  given: LeaderBatch,
+  options: Appending,
+  context: RequestContext,
+): Promise<Produced> {
+  const partition = topic.partition?.index ?? 0;
+  const counts = countsToAsk(grown, topic, given, context);
+  let moved: MovedId[] = [];
+  if (counts.length > 0) {
+    const batches = new SubBatches(given);
+    const recordAt = (index: number) => batches.recordAt(index);
+    const hashed = { partition, options: given.options ?? [], recordAt };
+    moved = await findMovedIds(node.view, grown, counts, hashed, context);
+  }
+  const originals = new Map(moved.map((one) => [one.index, one]));
+  const marked = (one: RecordOptions) => ({ ...one, original: originals.get(one.index) });
+  const batch = moved.length === 0 ? given : { ...given, options: given.options?.map(marked) };
+  const keys = [...(batch.unchanged?.keys ?? []), ...(batch.expected ?? []).map(({ key }) => key)];
+  // A claim must last until the outcome is known, even if the caller has given up.
+  const own = keys.length === 0 ? options : { ...options, caller: undefined };
+  const append = () => appendWithCopies(node, topic, batch, own, context);
+  const refused = async (refusal: ProglogError) => {
+    const mayBeRetry = (batch.options ?? batch.producer) !== undefined;
+    return (mayBeRetry && (await tryAppend(topic, batch, options))) || Promise.reject(refusal);
+  };
+  const done = await (keys.length === 0
+    ? append()
+    : appendIfHolder(node.view, [grown, topic], keys, context, append, refused));
+  if (moved.length === 0) return done;
+  const records = placesOf(done, partition, given.records.count);
+  for (const one of moved) records[one.index] = { ...one, isDuplicate: true };
+  const isRepeated = done.duplicates?.length === records.length;
+  return { ...done, records, partition: isRepeated ? records[0]?.partition : partition };
+}
+
+function appendWithCopies(
   node: NodeSource,
   topic: Partition,
   batch: LeaderBatch,

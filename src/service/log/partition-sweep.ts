@@ -14,13 +14,20 @@ const IN_FLIGHT_BYTES = 256 * KIB;
 /** The memory of a call beside its keys and records. */
 const CALL_BYTES = 4 * KIB;
 
-/** Makes the calls that delete the keys of one request in the partitions of one topic. */
+/** Makes the calls that delete or check the keys of one request in the partitions of one topic. */
 export class PartitionSweep {
   readonly #transactions: ClusterTransactions;
   readonly #topic: string;
   readonly #context: RequestContext;
+  readonly #verb: string;
 
-  constructor(transactions: ClusterTransactions, topic: string, context: RequestContext) {
+  constructor(
+    transactions: ClusterTransactions,
+    topic: string,
+    context: RequestContext,
+    verb: "delete" | "check" = "delete",
+  ) {
+    this.#verb = verb;
     this.#transactions = transactions;
     this.#topic = topic;
     this.#context = context;
@@ -78,7 +85,7 @@ export class PartitionSweep {
       const isDoubtful = kind === "appendCopies" && cause.metadata["outcome"] !== "none";
       throw new ProglogError(
         "NO_QUORUM",
-        `Cannot delete a key of topic "${topic}": partition ${partition} may have the key, and is unavailable. ${cause.message}`,
+        `Cannot ${this.#verb} a key of topic "${topic}": partition ${partition} may have the key, and is unavailable. ${cause.message}`,
         { metadata: { topic, partition, outcome: isDoubtful ? "unknown" : "none" }, cause },
       );
     }

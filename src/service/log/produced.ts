@@ -10,8 +10,20 @@ export interface PlacedRecord {
 
 /** See `ProduceResponse`. */
 export interface Produced extends Acknowledgement {
-  /** Absent if all records are in one partition. */
+  /** Absent if all records are in the partition that has taken the batch. */
   readonly records?: readonly PlacedRecord[];
+}
+
+/** The position of each record of a batch that one partition has taken. */
+export function placesOf(done: Produced, partition: number, count: number): PlacedRecord[] {
+  if (done.records !== undefined) return [...done.records];
+  const originals = new Map(done.duplicates?.map(({ index, offset }) => [index, offset]));
+  let nextOffset = done.firstOffset;
+  return Array.from({ length: count }, (_, at) => {
+    const offset = originals.get(at) ?? nextOffset;
+    if (!originals.has(at)) nextOffset += 1;
+    return { partition, offset, isDuplicate: originals.has(at) };
+  });
 }
 
 /** The response for a batch that was split. @param records in the order of the request */

@@ -19,7 +19,7 @@ import { APPEND, type AppendRequest, checkOnce } from "../log/append.ts";
 import { partitionOfBatch } from "../log/append-partition.ts";
 import { earlierGenerationOf, followsSplits } from "../log/earlier-layouts.ts";
 import { isDerivedId } from "../log/idempotency-key.ts";
-import { acknowledgementOf, type PlacedRecord, type Produced } from "../log/produced.ts";
+import { acknowledgementOf, type PlacedRecord, type Produced, placesOf } from "../log/produced.ts";
 import { afterSomeParts, mayHaveWritten, renumbered, SubBatches } from "../log/sub-batch.ts";
 import { PARTITIONS_AT_ONCE } from "../routing/all-partitions.ts";
 import { SPANNED_PARTITION_BYTES } from "../service.ts";
@@ -145,7 +145,8 @@ async function appendParts(whole: WholeTopic, request: AppendRequest): Promise<P
   if (parts.length === 1) return elementAt(done, 0);
   const placed: PlacedRecord[] = Array(partitions.length);
   for (const [[partition, indexes], acknowledgement] of appended)
-    place(acknowledgement, partition, indexes, placed);
+    for (const [at, one] of placesOf(acknowledgement, partition, indexes.length).entries())
+      placed[elementAt(indexes, at)] = one;
   const weakest =
     done.find(({ durability }) => durability === "not-synced") ??
     done.find(({ durability }) => durability === "synced-one");
@@ -206,20 +207,4 @@ function recordLimitOf({ node, topic }: WholeTopic): number {
       return node.topicOf(address).info.effectiveSettings.maxRecordBytes;
   }
   return RECORD_LIMIT_MIN;
-}
-
-/** Enters the positions of a part's records into those of the whole batch. */
-function place(
-  { duplicates = [], firstOffset }: Acknowledgement,
-  partition: number,
-  indexes: readonly number[],
-  into: PlacedRecord[],
-): void {
-  const originals = new Map(duplicates.map(({ index, offset }) => [index, offset]));
-  let nextOffset = firstOffset;
-  for (const [at, index] of indexes.entries()) {
-    const isDuplicate = originals.has(at);
-    into[index] = { partition, offset: originals.get(at) ?? nextOffset, isDuplicate };
-    if (!isDuplicate) nextOffset += 1;
-  }
 }

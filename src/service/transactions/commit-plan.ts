@@ -24,8 +24,11 @@ import type { RecordOptions, UnchangedKeys } from "../../topics/records/appends.
 import { partitionRequired } from "../../topics/records/partitioning.ts";
 import { isTombstone } from "../../topics/records/record.ts";
 import type { ProduceBatch } from "../../topics/topics.ts";
+import type { RequestContext } from "../context.ts";
 import { type RequestLimits, TRANSACTION_PARTITIONS_MAX } from "../limits.ts";
 import { isDerivedId } from "../log/idempotency-key.ts";
+import { findMovedIds, recentCountsOf } from "../log/moved-ids.ts";
+import { grownByClient } from "../log/moved-keys.ts";
 import type { PlacedRecord } from "../log/produced.ts";
 import { mayHaveWritten, renumbered } from "../log/sub-batch.ts";
 import type { TopicRequest } from "../operation.ts";
@@ -36,6 +39,7 @@ import { checkIdsDiffer, checkWrittenWhereRead } from "./commit-checks.ts";
 import { Deletions } from "./deletions.ts";
 import { type Expectation, Expectations, LOOK_UPS_AT_ONCE, type Locate } from "./expectations.ts";
 import { type Condition, followSplits, mayBeInherited } from "./inherited-conditions.ts";
+import { conditionsOfOthers } from "./moved-keys.ts";
 
 interface PlannedAppend extends TopicRequest, Pick<ProduceBatch, "options"> {
   readonly records: RecordSpans;
@@ -50,8 +54,6 @@ export interface PlannedRequest {
   readonly expectations?: readonly Expectation[] | undefined;
   readonly refusesPartialDuplicates?: boolean | undefined;
 }
-
-type Planner = Abortable & { readonly writer?: string | undefined };
 
 interface Part {
   readonly name: string;
@@ -105,7 +107,7 @@ export class CommitPlan {
    * Each call looks the expected keys up again.
    * @throws TOPIC_NOT_FOUND, TOPIC_REPLACED, PARTITION_REQUIRED, KEYS_SPAN_PARTITIONS, FIELD_INVALID, OFFSET_MISMATCH
    */
-  async parts(caller: Planner): Promise<TransactionPart[]> {
+  async parts(caller: RequestContext): Promise<TransactionPart[]> {
     const { expectations = [] } = this.#request;
     let expected: Expectations | undefined;
     if (expectations.length > 0) {
@@ -122,6 +124,7 @@ export class CommitPlan {
       this.#view.partitioned(topicOfName(name))?.isByKey === false;
     checkWrittenWhereRead(parts.filter(isChosen));
     if (this.#request.refusesPartialDuplicates) parts.forEach(checkIdsDiffer);
+    if (parts.some(({ name }) => grownByClient(this.#view, name))) await this.#coverGrowth(caller);
     const mismatch = expected?.mismatch;
     if (mismatch !== undefined && !(await this.#findRepeats(caller))) {
       // The caller may have derived the expectation from a read that is out of date, and can then try again.
@@ -133,6 +136,34 @@ export class CommitPlan {
       const part = mismatch === undefined ? whole : { conditions: whole.conditions, records: [] };
       return { ...part, partitionId, readOnly: readOnlyOf(part) };
     });
+  }
+
+  /** Lets the conditions cover all partitions, and sends each record that repeats an ID to the partition that has that. */
+  async #coverGrowth(context: RequestContext): Promise<void> {
+    const [view, parts] = [this.#view, [...this.#parts.values()]];
+    for (const condition of await conditionsOfOthers(view, parts, context))
+      this.#partOf(condition, undefined).conditions.push(condition);
+    const moves: [TopicRequest, number, Uint8Array, RecordOptions | undefined][] = [];
+    for (const part of parts) {
+      const { name, options, records } = part;
+      const topic = options && grownByClient(view, name);
+      if (options === undefined || topic === undefined) continue;
+      const partition = parsePartitionName(name)?.partition ?? 0;
+      const batch = { partition, options, recordAt: (index: number) => elementAt(records, index) };
+      const found = await findMovedIds(view, topic, recentCountsOf(topic, context), batch, context);
+      if (found.length === 0) continue;
+      const homes = new Map(found.map((one) => [one.index, one.partition]));
+      const optionsAt = new Map(options.splice(0).map((one) => [one.index, one]));
+      for (const [index, record] of records.splice(0).entries()) {
+        const home = homes.get(index);
+        if (home === undefined) addRecord(part, record, optionsAt.get(index));
+        else moves.push([{ topic: topic.name }, home, record, optionsAt.get(index)]);
+      }
+    }
+    for (const [topic, home, record, options] of moves)
+      addRecord(this.#partOf(topic, home), record, options);
+    for (const [id, { conditions, records }] of this.#parts)
+      if (conditions.length + records.length === 0) this.#parts.delete(id);
   }
 
   /** Checks the conditions of the last {@link parts}. @throws KEY_CHANGED, CONDITION_EXPIRED */
@@ -157,7 +188,7 @@ export class CommitPlan {
   }
 
   /** @returns whether the transaction has records, and all of them repeat an ID */
-  async #findRepeats({ writer }: Planner): Promise<boolean> {
+  async #findRepeats({ writer }: RequestContext): Promise<boolean> {
     const written = [...this.#parts].filter(([, { records }]) => records.length > 0);
     const hasIds = ({ options = [], records }: Part) =>
       options.filter(({ id }) => id).length === records.length;

@@ -1,4 +1,3 @@
-import type { Abortable } from "../../base/abortable.ts";
 import { encodeText } from "../../base/bytes.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
 import { topicIdsOf } from "../../base/generations.ts";
@@ -8,6 +7,7 @@ import { sha256 } from "../../platform/sha256.ts";
 import type { TransactionSettlement } from "../../topics/groups/commands.ts";
 import type { Partition } from "../../topics/topics.ts";
 import type { TopicClaim } from "../access/rules.ts";
+import type { RequestContext } from "../context.ts";
 import { TO_SETTLE } from "../groups.ts";
 import { type RequestLimits, SETTLED_OFFSETS_MAX, UNCHANGED_KEYS_MAX } from "../limits.ts";
 import { type AppendRequest, checkBatchSize, checkOnce, deletedByBatch } from "../log/append.ts";
@@ -142,7 +142,7 @@ function homeOf(node: NodeSource, topic: string, topicId = 0): Partition {
 }
 
 /** A transaction that has only conditions needs no coordinator. It writes nothing, even if it fails. */
-async function validateReads(plan: CommitPlan, caller: Abortable): Promise<void> {
+async function validateReads(plan: CommitPlan, caller: RequestContext): Promise<void> {
   try {
     await plan.parts(caller);
     await plan.validate();

@@ -50,6 +50,7 @@ export interface RememberedId {
 interface IdBatch extends IdClock {
   readonly annotations?: BatchAnnotations | undefined;
   readonly lookup?: IdLookup | undefined;
+  readonly movedIds?: readonly DuplicateRecord[] | undefined;
 }
 
 /**
@@ -167,8 +168,14 @@ export class RecordIdTable {
     lives?.findRepeatedTombstones(storedOffsetOf);
     const duplicates: DuplicateRecord[] = [];
     const inBatch = new Map<string, number>();
+    const moved = batch.movedIds && new Map(batch.movedIds.map((one) => [one.index, one.offset]));
     for (const id of ids) {
       const { index } = id;
+      const elsewhere = moved?.get(index);
+      if (elsewhere !== undefined) {
+        duplicates.push({ index, offset: elsewhere });
+        continue;
+      }
       const name = ids.length === 1 ? "" : nameOfHash(id.hash);
       const offset = inBatch.get(name) ?? storedOffsetOf(id);
       if (offset === undefined || lives?.hasEnded(index, offset, duplicates))

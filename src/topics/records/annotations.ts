@@ -26,13 +26,15 @@ const FOUND_ID = struct({ index: INTEGER, offset: INTEGER, timeUs: INTEGER });
 /** The record at `offset` has the ID of the one at `index` of a batch. */
 export type FoundId = Decoded<typeof FOUND_ID>;
 
+export const FOUND_IDS = listOf(FOUND_ID);
+
 /** What the leader knew about the IDs of a batch before it proposed it. See `IdLookups`. */
 export const ID_LOOKUP = struct({
   /** The first look-up of a topic sets the size of its table, so that all replicas have the same. */
   tableSize: INTEGER,
   /** `found` has the last record below this offset for each ID. That ID may have expired, or have been freed. */
   endOffset: INTEGER,
-  found: listOf(FOUND_ID),
+  found: FOUND_IDS,
 });
 
 export type IdLookup = Decoded<typeof ID_LOOKUP>;

@@ -52,6 +52,14 @@ export interface RecordOptions {
   readonly id?: string | undefined;
   readonly delayMs?: number | undefined;
   readonly notBeforeUs?: number | undefined;
+  /** Set by the leader if another partition has a record with this key and ID, from before the topic grew. */
+  readonly original?: { readonly offset: number; readonly timeUs: number } | undefined;
+}
+
+/** The records that have an {@link RecordOptions.original}; undefined if none has. */
+export function movedIdsOf(options: readonly RecordOptions[] | undefined) {
+  if (!options?.some(({ original }) => original)) return undefined;
+  return options.flatMap(({ index, original }) => (original ? { ...original, index } : []));
 }
 
 /** A record that was not appended, because the record at `offset` has the same key and ID. */

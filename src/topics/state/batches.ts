@@ -27,6 +27,8 @@ import {
   DELETION_LOOKUP,
   type DeletedKeys,
   type DeletionLookup,
+  FOUND_IDS,
+  type FoundId,
   ID_LOOKUP,
   type IdLookup,
 } from "../records/annotations.ts";
@@ -37,6 +39,7 @@ import { ENLISTMENT, type Enlistment } from "../transactions/commands.ts";
 /**
  * Batches of records in a topic's entries (see `commands.ts`), each as
  *
+ *     [245 u8][its records that repeat an ID of another partition: see FOUND_IDS]?
  *     [246 u8][count varint]? the number of partitions by which it was routed, if its topic has split
  *     [247 u8][1 u8]? its records may have a ttl, and the leader has applied the topic's `key-ttl`
  *     [248 u8][look-up of deletions: see DELETION_LOOKUP]?
@@ -91,6 +94,8 @@ const HAS_TTL = 65_536;
 const TTL_PREFIX = 247;
 const HAS_PARTITION_COUNT = 131_072;
 const PARTITION_COUNT_PREFIX = 246;
+const HAS_MOVED_IDS = 262_144;
+const MOVED_IDS_PREFIX = 245;
 /** The conditions that are allowed in entries of kinds 1 and 5. */
 export const CONDITIONS_OF_APPEND = HAS_EXPECTED_OFFSET | HAS_PRODUCER | HAS_FENCING_TOKEN;
 /** The conditions that are allowed in entries of kind 7. */
@@ -113,7 +118,12 @@ export const CONDITIONS_OF_LOOKUPS =
   HAS_KEPT_TOMBSTONES;
 /** The conditions that are allowed in entries of kind 50. */
 export const CONDITIONS_ALL =
-  CONDITIONS_OF_LOOKUPS | HAS_DELETED_KEYS | HAS_DELETION_LOOKUP | HAS_TTL | HAS_PARTITION_COUNT;
+  CONDITIONS_OF_LOOKUPS |
+  HAS_DELETED_KEYS |
+  HAS_DELETION_LOOKUP |
+  HAS_TTL |
+  HAS_PARTITION_COUNT |
+  HAS_MOVED_IDS;
 
 /** See `MarkedRecords`. With these facts, applying a batch need not parse its records. */
 const TOMBSTONE_FACTS = struct({ isErasing: FLAG, isUnmarked: FLAG });
@@ -135,6 +145,8 @@ interface AppendConditions {
   readonly annotations?: BatchAnnotations | undefined;
   /** Only a batch with record IDs has one. */
   readonly lookup?: IdLookup | undefined;
+  /** The records that repeat an ID of another partition, with their offsets there. */
+  readonly movedIds?: readonly FoundId[] | undefined;
   readonly tombstones?: Decoded<typeof TOMBSTONE_FACTS> | undefined;
   /** Absent if the batch has none, or the topic has no record IDs that they could end. */
   readonly deletedKeys?: DeletedKeys | undefined;
@@ -271,6 +283,7 @@ function encodeConditions(batch: AppendConditions): Uint8Array {
   const prefixed = transaction ?? tombstones ?? streamRecords ?? deletedKeys ?? partitionCount;
   if (conditions === 0 && prefixed === undefined) return hasTtl ? ONLY_TTL : NO_CONDITIONS;
   const writer = new ByteWriter();
+  if (batch.movedIds !== undefined) FOUND_IDS.write(writer.u8(MOVED_IDS_PREFIX), batch.movedIds);
   if (partitionCount !== undefined) writer.u8(PARTITION_COUNT_PREFIX).varint(partitionCount);
   if (hasTtl) FLAG.write(writer.u8(TTL_PREFIX), true);
   if (deletionLookup !== undefined)
@@ -353,6 +366,7 @@ export class BatchReader {
   }
 
   read(clockUs: number): AppendCommand {
+    const movedIds = this.#prefixed(HAS_MOVED_IDS, MOVED_IDS_PREFIX, FOUND_IDS);
     const partitionCount = this.#prefixed(HAS_PARTITION_COUNT, PARTITION_COUNT_PREFIX, INTEGER);
     const hasTtl = this.#prefixed(HAS_TTL, TTL_PREFIX, FLAG);
     const deletionLookup = this.#prefixed(
@@ -407,6 +421,7 @@ export class BatchReader {
       recordCount,
       ...(hasTtl && { hasTtl }),
       ...(partitionCount !== undefined && { partitionCount }),
+      ...(movedIds && { movedIds }),
       ...(deletedKeys && { deletedKeys }),
       ...(deletionLookup && { deletionLookup }),
       ...(annotations?.ids.length && { idRecords: this.#lastRecords(recordCount) }),

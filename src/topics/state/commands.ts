@@ -513,7 +513,7 @@ export function concernsDeletions({ deletedKeys, deletionLookup }: ProposedAppen
 
 function kindOfAppend(batch: ProposedAppend): number {
   if (batch.hasTtl || concernsDeletions(batch)) return KIND_DELETING_APPENDS;
-  if (batch.partitionCount !== undefined) return KIND_DELETING_APPENDS;
+  if ((batch.partitionCount ?? batch.movedIds) !== undefined) return KIND_DELETING_APPENDS;
   if (batch.lookup !== undefined || batch.tombstones !== undefined) return KIND_LOOKED_UP_APPENDS;
   if ((batch.streamRecords ?? batch.keptTombstones) !== undefined) return KIND_LOOKED_UP_APPENDS;
   if (batch.unchanged?.endsWithDeletions) return KIND_LOOKED_UP_APPENDS;

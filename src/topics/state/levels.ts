@@ -29,7 +29,7 @@ export function refusalOfCommand(
   if (
     command.kind === "split" ||
     command.kind === "prune" ||
-    (command.kind === "append" && command.partitionCount !== undefined)
+    (command.kind === "append" && (command.partitionCount ?? command.movedIds) !== undefined)
   )
     return levelRefusal(hasLevel, LEVELS.splits, "split a partition");
   if (command.kind === "cancel-delayed")

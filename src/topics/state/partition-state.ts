@@ -917,11 +917,12 @@ export class PartitionState {
 
   /** Acknowledges a batch whose records all repeat an ID. It uses up its sequence number, and raises the fencing token. */
   #acceptRepeat(command: AppendCommand, duplicates: DuplicateRecord[]): AppendedOutcome {
-    const { producer, annotations, lookup } = command;
+    const { producer, annotations, lookup, movedIds } = command;
     const [first] = annotations?.ids ?? [];
     const remembered = first && this.#data.ids.find(first.hash);
-    const appendTimeUs =
-      (remembered ?? lookup?.found.find(({ index }) => index === 0))?.timeUs ?? 0;
+    const isFirst = ({ index }: { readonly index: number }) => index === 0;
+    const found = movedIds?.find(isFirst) ?? remembered ?? lookup?.found.find(isFirst);
+    const appendTimeUs = found?.timeUs ?? 0;
     const answer = { firstOffset: this.#data.nextOffset, recordCount: 0, appendTimeUs };
     if (this.#fenced(command) === undefined) this.#useToken(command);
     if (producer !== undefined) this.#data.producers.appended(producer, answer);

@@ -134,6 +134,15 @@ export const TRANSACTION_SAMPLES: Samples<typeof TRANSACTION_CALLS> = {
     { since: 300, versions: [{ offset: 3, timeUs: 7, isTombstone: true }, undefined] },
   ],
   findRepeats: [{ writer: "w", records: append.records, options }, [{ index: 0, offset: 3 }]],
+  findClaimed: [
+    { keys: [Uint8Array.of(1)], partitionCount: 8 },
+    { since: 300, versions: [undefined], isClaimed: true },
+  ],
+  findIds: [
+    { writer: "w", records: append.records, options },
+    [{ index: 0, offset: 3, timeUs: 7 }],
+  ],
+  findOrderedBacklog: [{}, "g"],
   appendCopies: [{ writer: "w", records: append.records, options }, {}],
   describeRecord: [{ offset: 300 }, { appendTimeUs: 7, durability: "synced-quorum" }],
   isLive: [{ number: 300 }, true],

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
+import type { RequestContext } from "../../../src/service/context.ts";
 import { REQUEST_LIMITS, TRANSACTION_PARTITIONS_MAX } from "../../../src/service/limits.ts";
 import { CommitPlan } from "../../../src/service/transactions/commit-plan.ts";
 
@@ -17,7 +18,7 @@ function plan(count: number) {
     keys: [],
   }));
   return new CommitPlan(view, { id: "1", appends: [], conditions }, REQUEST_LIMITS).parts(
-    new AbortSource(),
+    new AbortSource() as unknown as RequestContext,
   );
 }
 

@@ -21,7 +21,7 @@ export async function coveringChecked(
   const probe: ReadRequest = {
     topic: topic.name,
     key,
-    isPrefix,
+    isPrefix: isPrefix && key.length > 0,
     sizes,
     consistency: "replica",
     isNewestFirst: false,

@@ -14,6 +14,7 @@ import { OBJECT_BYTES, toCount } from "../../limits.ts";
 import { type ChosenPartition, partitionOfKeys } from "../../routing/partition-choice.ts";
 import type { WholeOperation, WholeTopic } from "../../whole-topic.ts";
 import { checkNoEmptyKey, type LatestRequest, type LatestResult, READ_LATEST } from "../latest.ts";
+import { checkLookUp } from "../moved-keys.ts";
 import { emptySlice, PARTITION_FIELD_BYTES } from "../slices.ts";
 import { type HeldRecord, HeldRecords } from "./held-records.ts";
 
@@ -46,6 +47,11 @@ export interface WholeLatestResult extends LatestResult {
 export const GET_LATEST: WholeOperation<LatestRequest, WholeLatestResult> = {
   ...READ_LATEST,
   partitionOf: partitionOfLookUp,
+  async serve(node, request, context, need) {
+    checkNoEmptyKey(request.keys);
+    if (request.readOffset === undefined) await checkLookUp(node, request, request.keys, context);
+    return await READ_LATEST.serve(node, request, context, need);
+  },
   async serveWhole(whole, request) {
     checkNoEmptyKey(request.keys);
     if (request.readOffset !== undefined) {

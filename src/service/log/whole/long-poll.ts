@@ -4,6 +4,7 @@ import { STREAM_BYTES_MAX } from "../../limits.ts";
 import type { WholeOperation, WholeTopic } from "../../whole-topic.ts";
 import { recordsMaxOf, waitMsOf } from "../bounds.ts";
 import { mayBeOfGrowth } from "../growth.ts";
+import { checkHistory } from "../moved-keys.ts";
 import { READ, type ReadRequest, type ReadResult } from "../read.ts";
 import { openMerged } from "./open-merged.ts";
 import { readWhole } from "./read.ts";
@@ -11,6 +12,10 @@ import { readWhole } from "./read.ts";
 /** Reads the records of one response, from one partition or from all partitions of a topic. */
 export const POLL_TOPIC: WholeOperation<ReadRequest, ReadResult> = {
   ...READ,
+  serve(node, request, context, need) {
+    const read = () => READ.serve(node, request, context, need);
+    return checkHistory(node, request, context)?.then(read) ?? read();
+  },
   serveWhole: pollWhole,
 };
 

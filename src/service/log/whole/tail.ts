@@ -5,6 +5,7 @@ import { STREAM_BYTES_MAX, STREAM_RECORDS_MAX, STREAM_RESERVE_BYTES } from "../.
 import type { WholeOperation } from "../../whole-topic.ts";
 import { lastCountOf } from "../bounds.ts";
 import { withCursorAtGrowth } from "../growth.ts";
+import { checkHistory } from "../moved-keys.ts";
 import { openPaged } from "../paged-tail.ts";
 import { READ } from "../read.ts";
 import { paceOf, TAIL, type TailRequest, type TailResult } from "../tail.ts";
@@ -26,6 +27,8 @@ export const TAIL_TOPIC: WholeOperation<TailRequest, TailResult> = {
       const slices = await openForServer(node, { ...request, partitions }, context, need, settings);
       return { slices, topicId: request.cursor?.topicId ?? 0, cleanOffset: 0 };
     }
+    const checking = checkHistory(node, request, context);
+    if (checking !== undefined) await checking;
     if (request.end === undefined && lastCountOf(request) === undefined)
       return await TAIL.serve(node, request, context, need);
     const checkSplit = splitCheckOf(node.topicOf(request));
