@@ -99,7 +99,7 @@ test("CreatePartitions", async (t) => {
     for (const [name, count, code, message] of [
       ["keyed", 2, "INVALID_PARTITIONS", /already has 2/],
       ["keyed", -1, "INVALID_PARTITIONS", /cannot be removed/],
-      ["keyed", 3, "POLICY_VIOLATION", /partitioned by key.*copy the records/],
+      ["keyed", 3, "POLICY_VIOLATION", /partitioned by key.*multiple of 2/],
       ["ordered", 2, "POLICY_VIOLATION", /"g" has total order/],
       ["plain", 2 ** 31 - 1, "POLICY_VIOLATION", /limit is 1024/],
       ["plain", 20, "POLICY_VIOLATION", /limit of 20/],

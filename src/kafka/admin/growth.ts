@@ -18,8 +18,10 @@ export function addPartitions(
       const message = "proglog places replicas itself; give only the number of partitions";
       throw new KafkaError("INVALID_REPLICA_ASSIGNMENT", "FIELD_INVALID", message);
     }
-    const { name: topic } = resolveTopic(call, { name });
-    const request = { topic, partitionCount: Math.max(count, 0), isByClient: true, validateOnly };
+    const { name: topic, partitionCount } = resolveTopic(call, { name });
+    // Kafka's clients have different partitioners. A topic with several partitions has its rule already.
+    const isByClient = partitionCount === 1;
+    const request = { topic, partitionCount: Math.max(count, 0), isByClient, validateOnly };
     const countBefore = await call
       .run(ADD_PARTITIONS, request, (to) => remoteTopics.grow(to, request))
       .catch((thrown) => {

@@ -1,6 +1,8 @@
 import type { Abortable } from "../../../base/abortable.ts";
 import { bytesEqual } from "../../../base/bytes.ts";
 import type { ProglogError } from "../../../base/errors.ts";
+import { hasSplit } from "../../../base/generations.ts";
+import type { KafkaTopic } from "../../../cluster/kafka/kafka-cluster.ts";
 import {
   checkName,
   fenced,
@@ -112,10 +114,14 @@ export class ClassicGroup extends Group<Member> {
   #delayEndMs: number | undefined;
   /** IDs that were given out with MEMBER_ID_REQUIRED, and not used yet. */
   readonly #reserved = new Map<string, { readonly owner: string; readonly expireMs: number }>();
+  readonly #findTopic: (name: string) => KafkaTopic | undefined;
+  /** The {@link #lastSplitId} when the generation began, or when this coordinator loaded the group. */
+  #assignedSplitId = 0;
 
   /** Continues from the host's record. As in Kafka, each session restarts with the coordinator's term. */
-  constructor(host: GroupHost) {
+  constructor(host: GroupHost, findTopic: (name: string) => KafkaTopic | undefined) {
     super(host);
+    this.#findTopic = findTopic;
     const stored = host.record.parts.get(HEADER_KEY);
     if (stored === undefined) return;
     const header = decoded(CLASSIC_HEADER, stored);
@@ -137,6 +143,7 @@ export class ClassicGroup extends Group<Member> {
     const leader = this.members.get(this.#leaderId) ?? this.members.values().next().value;
     host.account.charge(HEADER_KEY, leader?.owner ?? "", sizeOfAssignments(assignedBytes));
     this.#state = "Stable";
+    this.#assignedSplitId = this.#lastSplitId();
     if (!header.isStable) this.#rebalance();
   }
 
@@ -238,7 +245,19 @@ export class ClassicGroup extends Group<Member> {
 
   heartbeat(request: GenerationRequest, requester: Requester): void {
     this.#current(request, requester);
+    // The children have the backlog of their keys, and librdkafka would assign them only after minutes.
+    if (this.#state === "Stable" && this.#lastSplitId() > this.#assignedSplitId) this.#rebalance();
     if (this.#state === "PreparingRebalance") throw rebalancing();
+  }
+
+  /** The ID that the last split of one of the group's topics has given it; 0 if none has split. IDs rise. */
+  #lastSplitId(): number {
+    let last = 0;
+    for (const name of this.topics()) {
+      const generations = this.#findTopic(name)?.generations;
+      if (hasSplit(generations)) last = Math.max(last, generations?.at(-1)?.id ?? 0);
+    }
+    return last;
   }
 
   /** Members commit while a rebalance is prepared, before they give up their partitions. */
@@ -423,6 +442,7 @@ export class ClassicGroup extends Group<Member> {
     if (!joined.some(({ memberId }) => memberId === this.#leaderId))
       this.#leaderId = first.memberId;
     this.#generation += 1;
+    this.#assignedSplitId = this.#lastSplitId();
     this.#protocolName = this.#vote();
     this.#beginPhase("CompletingRebalance");
     for (const member of joined) {

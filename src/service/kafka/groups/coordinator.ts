@@ -293,7 +293,7 @@ export class Coordinator {
   }
 
   #create(host: GroupHost, type: AnyGroup["type"]): AnyGroup {
-    if (type === "classic") return new ClassicGroup(host);
+    if (type === "classic") return new ClassicGroup(host, this.#options.findTopic);
     if (type === "share") return new ShareGroup(host, this.#options.findTopic);
     return new IncrementalGroup(host, this.#options.findTopic, this.#patterns);
   }

@@ -71,6 +71,7 @@ async function planSteps<T>(run: SuiteRun, allSteps: readonly Step<T>[]): Promis
     client,
     steps: allSteps
       .filter(({ needs }) => needs === undefined || !client.lacks.includes(needs))
+      .filter(({ clients }) => clients?.includes(client.name) ?? true)
       .flatMap((step): (Step<T> & { knownFailure?: RegExp })[] => {
         const knownFailure = step.knownFailures?.[client.name];
         if (knownFailure === undefined) return [step];

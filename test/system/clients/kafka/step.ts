@@ -6,6 +6,8 @@ import type { Driver, NewRecord, Operation, Response, Security } from "./driver.
 export interface Step<Servers> {
   readonly name: string;
   readonly needs?: Feature | undefined;
+  /** The clients that run this step. Default: all. */
+  readonly clients?: readonly string[];
   /** The clients that fail this step without their workaround, and how. They also run it that way. */
   readonly knownFailures?: Readonly<Record<string, RegExp>>;
   run(session: Session, servers: Servers): Promise<void>;

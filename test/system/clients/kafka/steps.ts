@@ -130,6 +130,7 @@ export const STEPS: readonly Step<Servers>[] = [
     needs: "KIP-848",
     run: (session, servers) => commitAndResume(session, servers, "consumer"),
   },
+  { name: "split", clients: ["java", "confluent-kafka"], run: followSplit },
   { name: "time", run: findOffsetsByTime },
   { name: "gaps", run: readCompactedTopic },
   { name: "delayed records", run: readDelayedRecords },
@@ -296,6 +297,28 @@ async function commitAndResume(
   assert.deepEqual(
     { classic: hasUsed("JoinGroup"), consumer: hasUsed("ConsumerGroupHeartbeat") },
     { classic: protocol === "classic", consumer: protocol === "consumer" },
+  );
+}
+
+/** A classic group reads a new partition long before its client would refresh the metadata by itself. */
+async function followSplit(session: Session, servers: Servers): Promise<void> {
+  const { name } = session;
+  await servers.create(name);
+  const group = { group: name, protocol: "classic", count: 1 } as const;
+  const reading = session.perform({ operation: "group", ...group });
+  const split = async () => {
+    const findFetch = async () => servers.relays.requests(name, "Fetch")[0];
+    await eventually("a fetch", findFetch, { deadlineMs: RESPONSE_MS_MAX });
+    await eventually(
+      "the split",
+      succeeds(() => servers.node.calls.topics.addPartitions({ topic: name, partitions: 2 })),
+    );
+    await servers.append(`${name}~1`, [{ value: bytes("later") }]);
+  };
+  const [{ records }] = await Promise.all([reading, split()]).finally(() => reading);
+  assert.deepEqual(
+    records?.map(({ partition, value }) => [partition, value]),
+    [[1, "later"]],
   );
 }
 
