@@ -38,6 +38,7 @@ runByName("bench", {
   "compressed-keys": ["node bench/kafka/keys.ts", "Reads by key from a compressed topic"],
   compaction: ["node bench/compaction.ts", "Compaction"],
   erasure: ["node bench/erasure.ts", "The bytes that erasures and expired keys cost"],
+  split: ["node bench/split.ts", "The pause, the time and the bytes of a split"],
   security: ["node bench/rpc/security.ts", "The cost of access control"],
   traces: ["node bench/rpc/traces.ts", "The cost of tracing"],
   fairness: ["node bench/rpc/fairness.ts", "Isolation from a client that floods the server"],

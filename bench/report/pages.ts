@@ -25,6 +25,7 @@ import { RESULTS_PATH as STREAMS_PATH, tableOf as streamTable } from "../streams
 import { ARCHIVE_RESULTS_PATH, archiveTableOf } from "./archive.ts";
 import { erasureSection } from "./erasure.ts";
 import { headlineTablesOf } from "./headlines.ts";
+import { splitSection } from "./split.ts";
 
 const PAGES = ["docs/reference/benchmarks.md", "README.md"];
 const KAFKA_PATH = resultsPath(RESULTS_DIR, "defaults");
@@ -63,6 +64,7 @@ export function generatedFiles(): Map<string, string> {
     ...apiSections(comparisons.api),
     pauses: `${pauses}\n\n${machine}`,
     erasure: erasureSection(),
+    split: splitSection(),
     headlines: headlineTablesOf(comparisons),
   };
   for (const { name, path, tableOf } of TABLES)
