@@ -322,16 +322,24 @@ export class Reconciler {
    * again. Resolves when that is done. Steps that fail are repeated.
    */
   async reconcile(partitionIds: Iterable<number>): Promise<void> {
+    await this.#settleAll([...partitionIds, ...this.#unborn]);
+    if (!this.#isClosing) this.#track(this.seeds.sweep());
+  }
+
+  /** Called when a seed is complete. Appends wait for these replicas, so they do not wait for the next {@link reconcile}. */
+  createChildren(): void {
+    if (!this.#isClosing) this.#track(this.#settleAll([...this.#unborn]));
+  }
+
+  async #settleAll(partitionIds: readonly number[]): Promise<void> {
     const { state } = this.#catalogue;
-    const changed = new Set([...partitionIds, ...this.#unborn]);
     this.#unborn.clear();
-    const due = [...changed].filter((partitionId) => {
+    const due = [...new Set(partitionIds)].filter((partitionId) => {
       const entry = state.byId(partitionId);
       const wanted = entry && placeOn(entry, this.#context.server.nodeId)?.replicaId;
       return wanted !== this.#replicaHere(partitionId);
     });
     await forEachOf(due, OPENING_MAX, (partitionId) => this.settle(partitionId).catch(() => {}));
-    if (!this.#isClosing) this.#track(this.seeds.sweep());
   }
 
   /**

@@ -27,6 +27,7 @@ interface Parent {
 interface Replicas {
   get(partitionId: number): { readonly machine: PartitionMachine } | undefined;
   isHere(partitionId: number): boolean;
+  createChildren(): void;
 }
 
 /** The split that has created this partition. Undefined for any other partition. */
@@ -76,12 +77,12 @@ export class Seeds {
   }
 
   /** Call it for every replica that is opened. */
-  follow({ partitionId, machine: { seedPause, state } }: Parent): void {
+  follow({ machine: { seedPause, state } }: Parent): void {
     this.#mayExist ||= state.lineage !== undefined;
     if (seedPause === undefined) return;
     seedPause.onEnd = () => {
       this.#mayExist = true;
-      this.#context.listener.partitionChanged(partitionId);
+      this.#replicas.createChildren();
     };
   }
 
@@ -99,11 +100,12 @@ export class Seeds {
     const seed = { partitionId: parent.id, count: split.count };
     const { fs, server } = this.#context;
     const isExpected = this.#replicas.isHere(parent.id) || placeOn(parent, server.nodeId);
-    // First, because the parent may finish the seed during the look at the disk.
     const mayCome = isExpected && !this.#hasPassed(seed);
     const dir = seedDir(seed);
     if (await namingPlatformErrors(`access "${dir}"`, () => fs.exists(dir))) return seed;
-    return mayCome ? "later" : undefined;
+    if (!mayCome) return undefined;
+    // The parent may have finished the seed during the look at the disk.
+    return this.#hasPassed(seed) ? await this.find(entry) : "later";
   }
 
   /** Whether the partition's replica here is one of its first, and has not been created. */

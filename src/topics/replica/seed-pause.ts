@@ -1,3 +1,4 @@
+import { rethrowBug } from "../../base/bugs.ts";
 import { ProglogError } from "../../base/errors.ts";
 import type { Captured } from "../../raft/state-machine.ts";
 
@@ -10,7 +11,7 @@ export class SeedPause {
   onEnd: (() => void) | undefined;
   /** True between two attempts to save the seed. */
   isDiskFull = false;
-  readonly #onBegin: () => void;
+  #onBegin: (() => void) | undefined;
   #current: (PromiseWithResolvers<void> & { readonly count: number }) | undefined;
 
   /** @param onBegin starts the checkpoint that saves the seed */
@@ -29,10 +30,16 @@ export class SeedPause {
 
   /** @param count the topic's new number of partitions */
   begin(count: number): void {
+    if (this.#onBegin === undefined) return;
     this.#current = { ...Promise.withResolvers<void>(), count };
     // Nothing may be waiting when the replica is closed.
-    this.#current.promise.catch(() => undefined);
+    this.#current.promise.catch(rethrowBug);
     this.#onBegin();
+  }
+
+  /** Later splits leave no seed. */
+  disable(): void {
+    this.#onBegin = undefined;
   }
 
   end(): void {

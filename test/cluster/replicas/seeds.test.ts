@@ -255,7 +255,7 @@ for (const [step, path] of [
       server.fs.corrupt(shared, 20);
       const before = server.fs.dump().get(seeded);
       const directory = { fs: server.fs, name: "data", kind: "data" } as const;
-      const [repaired] = await Array.fromAsync(repairDirectory(directory, true));
+      const { value: repaired } = await repairDirectory(directory, true).next();
       assert.match(repaired?.done ?? "", /^quarantined/);
       assert.deepEqual(server.fs.dump().get(seeded), before);
     });
