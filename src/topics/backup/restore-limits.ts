@@ -8,7 +8,7 @@ import { GROUP_SETTING_TABLE, TOPIC_SETTING_TABLE } from "../definitions/setting
 import { KEPT_COPIES_MAX } from "../delays/erasure.ts";
 import { checkPackedLetters } from "../groups/dead-letters/restore-check.ts";
 import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "../groups/kafka-offsets.ts";
-import { IN_FLIGHT, type OpenRecord } from "../groups/open-record.ts";
+import { IN_FLIGHT, NO_DELIVERY, type OpenRecord } from "../groups/open-record.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { Group } from "../groups/table.ts";
 import { SCHEDULE_LIMITS } from "../schedules/limits.ts";
@@ -80,9 +80,10 @@ function checkGroup({ settings, state }: Group, lastDeliveryId: number): void {
   const { position, revision, overtaken, records, deliveries } = state.save();
   checkRange("consumer group revision", revision);
   checkRange("count of overtaken records", overtaken);
-  for (const { offset, attempts, deliveryId } of records) {
+  for (const { offset, attempts, deliveryId, status } of records) {
     checkRange("offset of a pending record", offset, position - 1);
     checkRange("count of attempts", attempts);
+    if (deliveryId === NO_DELIVERY && status !== IN_FLIGHT) continue;
     checkRange("delivery ID of a pending record", deliveryId, lastDeliveryId);
   }
   checkLanes(state);
