@@ -1,6 +1,7 @@
 import type { Feature } from "../actor-context.ts";
 import { FAULTS } from "../actors/faults.ts";
 import { LEADERSHIP } from "../actors/leadership.ts";
+import { SPLIT_JOBS } from "./jobs.ts";
 import { SPLIT_LIBRARY } from "./library.ts";
 import { SPLIT_RESTORES } from "./restores.ts";
 import { SPLITTER } from "./splitter.ts";
@@ -11,5 +12,6 @@ export const SPLIT_FEATURES: readonly Feature[] = [
   LEADERSHIP,
   SPLITTER,
   SPLIT_LIBRARY,
+  SPLIT_JOBS,
   SPLIT_RESTORES,
 ];
