@@ -67,9 +67,9 @@ test("the retry of a commit is recognized after both kinds of growth", () =>
     async (world) => {
       const { rpc } = world;
       for (const [topic, partitions, partitioning] of [
-        ["by-key", 2, Partitioning.KEY],
+        ["by-key", 2, Partitioning.UNSPECIFIED],
         ["by-client", 2, Partitioning.CLIENT],
-        ["single-by-key", 1, Partitioning.KEY],
+        ["single-by-key", 1, Partitioning.UNSPECIFIED],
         ["single-by-client", 1, Partitioning.CLIENT],
       ] as const) {
         await rpc.topics.createTopic({ topic, settings: { partitions, partitioning } });
