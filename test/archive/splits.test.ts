@@ -1,108 +1,30 @@
+// @tiers ci
+// @runtimes bun
+
 import assert from "node:assert/strict";
-import { type TestContext, test } from "node:test";
-import { PartitionArchive } from "../../src/archive/format/partition-archive.ts";
-import type { PartitionSource } from "../../src/archive/format/partition-source.ts";
-import { wholeTopics } from "../../src/archive/format/partitioned-topics.ts";
-import { restoreTopic } from "../../src/archive/restore.ts";
-import { restorePartitions } from "../../src/archive/restore-partitions.ts";
-import { TopicChoice } from "../../src/archive/restoring/topic-choice.ts";
-import { backUpTopic } from "../../src/archive/upload.ts";
+import { test } from "node:test";
+import { create, toBinary } from "@bufbuild/protobuf";
+import { CutWriter } from "../../src/archive/cuts/cut-writer.ts";
+import { AbortSource } from "../../src/base/abortable.ts";
 import { encodeText } from "../../src/base/bytes.ts";
-import { allPartitions, partitionOfKey } from "../../src/base/partitions.ts";
 import { ERASE_AUTO } from "../../src/base/setting-definitions.ts";
 import { DAY_MS } from "../../src/base/units.ts";
-import type { Node } from "../../src/cluster/node.ts";
-import type { TopicSettings } from "../../src/topics/definitions/settings.ts";
-import { startNode } from "../support/simulated/node.ts";
-import { readToEnd } from "../support/topic-reads.ts";
-import { toBody, toText } from "../topics/cleanup/mirror.ts";
-import { partitionsOf, sourceOf, targetOf, topicsIn } from "./local-topics.ts";
-import { MemoryStore } from "./memory-store.ts";
+import { readStoppedServer } from "../../src/cluster/backup/stopped-server.ts";
+import { RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
+import { ORDER_NONE } from "../../src/topics/definitions/settings.ts";
+import { OUTCOME_DONE } from "../../src/topics/groups/commands.ts";
+import type { Partition } from "../../src/topics/topics.ts";
+import { testCore } from "../support/raft-core.ts";
+import { readOnly } from "../support/read-only.ts";
+import { nodeOptions } from "../support/simulated/node.ts";
+import { isAtLeast } from "../support/tier.ts";
+import { toBody } from "../topics/cleanup/mirror.ts";
+import { sourceOf } from "./local-topics.ts";
+import { begin, contentOf, entriesOf, KEYS, MOVED, OF_PARENT, without } from "./split-topic.ts";
 
 // Goal: a topic that has split is restored to any time with the partitions that it had then, and each record once.
 
-const KEYS = Array.from({ length: 16 }, (_, at) => `key-${at}`);
-const partitionOf = (key: string, count: number) => partitionOfKey(encodeText(key), count) ?? 0;
-
-const MOVED = KEYS.find((key) => partitionOf(key, 4) === 3) ?? assert.fail();
-const OF_PARENT =
-  KEYS.map((key) => `other-${key}`).find((key) => partitionOf(key, 4) === 0) ?? assert.fail();
-
-const entriesOf = (node: Node) => node.work.catalogue.state.partitionsOf("t");
-
-/** The records of each partition, as `OFFSET key=value`. */
-async function contentOf(node: Node): Promise<string[][]> {
-  const content: string[][] = [];
-  for (const { name } of entriesOf(node)) {
-    const topic = node.topics.topic(name);
-    const limits = { recordsMax: 100, bytesMax: 10_000 };
-    const records = await readToEnd(topic, topic.status().firstOffset, limits);
-    content.push(records.map(({ offset, body }) => `${offset} ${toText(body)}`));
-  }
-  return content;
-}
-
-const without = (content: string[][], part: string) =>
-  content.map((records) => records.filter((one) => !one.includes(part)));
-
-async function startServer(t: TestContext, seed: number) {
-  const { node, clock } = await startNode({ seed, settings: { retentionIntervalMs: 1_000 } });
-  t.after(() => node.close());
-  const wait = async (seconds: number) => {
-    for (let left = seconds; left > 0; left -= 1) await clock.advance(1_000);
-  };
-  const append = (key: string, value?: string) => {
-    const entries = entriesOf(node);
-    const { name = "" } = entries[partitionOf(key, entries.length)] ?? {};
-    return node.topics.topic(name).produce({ records: [toBody({ key, value })] });
-  };
-  /** @returns a time after the appends, and what the topic had then */
-  const write = async (value: string) => {
-    for (const key of KEYS) await append(key, value);
-    await clock.advance(10);
-    const moment = { untilUs: clock.wallUs(), content: await contentOf(node) };
-    await clock.advance(10);
-    return moment;
-  };
-  const split = async (partitionCount: number) => {
-    const { catalogue } = node.work;
-    const { id = 0 } = catalogue.state.partitioned("t") ?? catalogue.state.get("t") ?? {};
-    const command = { name: "t", topicId: id, topicCountMax: 100, partitionCount };
-    await catalogue.submit({ kind: "split", ...command });
-    await wait(5);
-  };
-  return { node, clock, wait, append, write, split };
-}
-
-async function begin(t: TestContext, settings: TopicSettings = {}) {
-  const server = await startServer(t, 1);
-  const { node, clock } = server;
-  await node.topics.create("t", settings);
-  const store = new MemoryStore();
-  const save = (source: PartitionSource) => {
-    store.nowMs = clock.wallUs() / 1_000;
-    return backUpTopic(store, source, 7 * DAY_MS);
-  };
-  const backUp = async (partitions = allPartitions(entriesOf(node).length)) => {
-    for (const at of partitions) await save(sourceOf(node, entriesOf(node)[at]?.name ?? ""));
-    await clock.advance(10);
-  };
-  const restore = async (options: Parameters<typeof restorePartitions>[3] = {}) => {
-    const target = await startServer(t, 2);
-    const topics = wholeTopics(await topicsIn(store));
-    const choice = new TopicChoice(store, topics, undefined, options.untilUs);
-    const topic = (await choice.topicNamed("t", false)) ?? assert.fail();
-    const results = topic.partitions
-      ? await restorePartitions(store, topic, partitionsOf(target.node), options)
-      : [await restoreTopic(store, topic, targetOf(target.node), options)];
-    return { ...target, results, content: await contentOf(target.node) };
-  };
-  const open = (partition: number) => {
-    const { clusterId } = node.work.catalogue.state;
-    return PartitionArchive.openToRestore(store, clusterId, entriesOf(node)[partition]?.id ?? 0);
-  };
-  return { ...server, store, save, backUp, restore, open };
-}
+const STRIDE = isAtLeast("release") ? 1 : 11;
 
 test("every time is restored with its partitions, also between the last backup and two splits", async (t) => {
   const { backUp, clock, open, restore, split, write } = await begin(t);
@@ -135,7 +57,9 @@ test("without a state from before the split, an earlier time gets the later part
   const restored = await restore({ untilUs });
   assert.deepEqual(restored.content, without(await contentOf(node), "=b"));
   const child = restored.node.topics.topic("t~1");
-  await child.produce({ records: [toBody({ key: undefined, value: "keyless" })] });
+  await child.produce({
+    records: [toBinary(RecordSchema, create(RecordSchema, { value: encodeText("keyless") }))],
+  });
   assert.match((await contentOf(restored.node))[1]?.at(-1) ?? "", /keyless/);
   await restored.wait(5);
   await restored.split(4);
@@ -217,4 +141,88 @@ test("a damaged part from before the split is repaired with the children's recor
   store.objects.delete(archive.keyOf(archive.head?.parts[0] ?? assert.fail()));
   await backUp();
   assert.deepEqual((await restore({ untilUs })).content, content);
+});
+
+async function receive({ groups }: Partition, member: string) {
+  const call = { group: "g", member, sequence: 0, settlements: [], recordsMax: 100 };
+  const limits = { bytesMax: 10_000, waitMs: 0 };
+  const { signal } = new AbortController();
+  const { received } = await groups.receive({ ...call, ...limits }, new AbortSource(), signal);
+  return received.delivered;
+}
+
+for (const when of ["before", "after"])
+  test(`the jobs that were running at a split run once more, with a state from ${when} it`, async (t) => {
+    const { backUp, node, restore, split, write } = await begin(t);
+    await write("a");
+    const topic = node.topics.topic("t");
+    await topic.groups.create("g", 0, { order: ORDER_NONE, leaseMs: 20_000 });
+    const { deliveryId = 0 } = (await receive(topic, "m")) ?? {};
+    const done = { deliveryId, offsets: [0, 1, 2, 3], outcome: OUTCOME_DONE, reason: "" };
+    const settlements = [{ ...done, delayMs: undefined }];
+    await topic.groups.settle({ group: "g", member: "m", sequence: 0, settlements });
+    await backUp();
+    await split(4);
+    const { untilUs, content } = await write("b");
+    await backUp();
+    const restored = await restore(when === "before" ? { untilUs } : {});
+    await restored.wait(40);
+    const delivered: number[][] = [];
+    for (const { name } of entriesOf(restored.node)) {
+      const { offsets = [] } = (await receive(restored.node.topics.topic(name), "n")) ?? {};
+      delivered.push([...offsets].sort((left, right) => left - right));
+    }
+    const offsets = content.map((records) => records.map((one) => Number.parseInt(one, 10)));
+    assert.deepEqual(
+      delivered,
+      offsets.map((own) => own.filter((offset) => offset > 3)),
+    );
+  });
+
+test("a cut from before a split gives each child the records of its parent", async (t) => {
+  const { backUp, clock, node, restore, split, store, write } = await begin(t);
+  const { transactions } = node.cluster;
+  const commit = async (id: string) => {
+    const partitionId = entriesOf(node).at(-1)?.id ?? 0;
+    const part = { records: [toBody({ key: MOVED, value: id })], conditions: [], readOnly: [] };
+    const ids = [partitionId, node.topics.topic("default").info.id];
+    const plan = async () => ids.map((one) => ({ ...part, partitionId: one }));
+    const options = { firstAttemptMs: undefined, writer: undefined, settlement: undefined };
+    await transactions.commit(partitionId, { id, plan, ...options }, new AbortSource());
+    await clock.advance(2_000);
+  };
+  await write("a");
+  await commit("early");
+  await new CutWriter(store, transactions.cuts).write(
+    (await transactions.cuts.take()) ?? assert.fail(),
+  );
+  await split(4);
+  const expected = await contentOf(node);
+  await commit("late");
+  await backUp();
+  const { cut, content } = await restore();
+  assert.deepEqual([cut?.number, content], [1, expected]);
+});
+
+test("a server that has stopped at any step of a split gives each record once", async (t) => {
+  const counts = new Set<number>();
+  for (let stop = 1, isStopped = true; isStopped; stop += STRIDE) {
+    const { clock, fs, restore, save, split, write } = await begin(t);
+    const { content } = await write("a");
+    fs.stopAtChange(stop);
+    split(2, 0).catch(() => {});
+    await clock.advance(500);
+    ({ isStopped } = fs);
+    fs.crash();
+    const stopped = fs.reopen();
+    const options = { ...nodeOptions(stopped, 7), fs: readOnly(stopped), clock, core: testCore() };
+    await readStoppedServer(options, async ({ topics }) => {
+      for (const topic of topics)
+        await save("source" in topic ? topic.source : assert.fail(topic.missing));
+    });
+    const restored = await restore();
+    assert.deepEqual(restored.content.flat().sort(), content.flat().sort(), `step ${stop}`);
+    counts.add(restored.content.length);
+  }
+  assert.deepEqual([...counts], [1, 2]);
 });

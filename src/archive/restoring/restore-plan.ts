@@ -619,7 +619,7 @@ export class RestorePlanner {
     // Nothing but a trim can be missing from records that were neither compacted nor divided.
     const isWhole = head.compacted.length === 0 && head.divisions === undefined;
     if (head.life === life && isWhole) views.unshift(...views.splice(-1));
-    if (before === this.#newest) return views;
+    if (before === this.#newest && this.#lastSequence === archive.heads.sequence) return views;
     // Release 0.2.0 did not keep replaced records, but the parts that older heads list may still be there.
     const ofHeads = [[after], [before, after]].map(([older, newer]) => async () => {
       if (older?.life !== life) return undefined;

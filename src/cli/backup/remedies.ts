@@ -15,6 +15,8 @@ export const REMEDIES = {
   exactTime: "To restore it exactly as it was at another time",
   inexact: "To restore what the archive has",
   allowMissing: "To restore the other partitions and leave these empty",
+  allowInherited:
+    "To restore these partitions from their parents' last backups before the split, or else empty",
   backUp: "To copy the missing data from the original topic and try again",
   addAccess: "To add the missing ones",
   olderAccess: "To restore that list",

@@ -3,6 +3,7 @@
 import type { WholeTopic } from "../../archive/format/partitioned-topics.ts";
 import { CommandError } from "../../base/command-errors.ts";
 import { ProglogError } from "../../base/errors.ts";
+import { hasSplit } from "../../base/generations.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import type { Failure } from "../../client-core/failure.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/definitions/names.ts";
@@ -50,7 +51,8 @@ async function remediesFor(
   if (typeof topic === "string") return [];
   const hasBackup = topic.state !== undefined;
   const lacksPartitions = hasBackup && topic.partitions?.some((one) => one?.state === undefined);
-  const missing = advise("allowMissing", line.print({ "allow-missing": true }));
+  const remedy = hasSplit(topic.generations) ? "allowInherited" : "allowMissing";
+  const missing = advise(remedy, line.print({ "allow-missing": true }));
   switch (reason) {
     case "ARCHIVE_DAMAGED":
     case "ARCHIVE_INCOMPLETE": {

@@ -101,7 +101,7 @@ export const restoreCommand: Command = {
     ),
     flag(
       "--allow-missing",
-      "If the archive lacks partitions of a topic, restore the others and leave these empty, instead of failing. A restore of all topics then also succeeds without the topics that the archive lacks.",
+      "If the archive lacks partitions of a topic, restore the others and leave these empty, instead of failing. One that a split has added gets its records from the last backup before the split. A restore of all topics then also succeeds without the topics that the archive lacks.",
     ),
     flag(
       "--as NAME",

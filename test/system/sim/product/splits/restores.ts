@@ -8,6 +8,11 @@ import { inEachSplitTopic, insistOn } from "./topics.ts";
 const PREFIX = "restores/";
 const KEYS = Array.from({ length: 12 }, (_, at) => `${PREFIX}${at}`);
 
+/** The end of a millisecond, because the library rounds append times down. */
+function endOf(timeMs: number): string {
+  return new Date(timeMs).toISOString().replace("Z", "999Z");
+}
+
 /** Backs up under faults, and restores each number of partitions from the backups and from the continuous archive. */
 export const SPLIT_RESTORES = inEachSplitTopic(
   ["split: restored from the archive", "split: restored from a backup"],
@@ -40,12 +45,11 @@ export const SPLIT_RESTORES = inEachSplitTopic(
       });
       return histories;
     };
-    const checkRestore = async (dir: string, count: number, timeMs: number) => {
-      const copy = `${name}-at-${count}-${dir === ARCHIVE_DIR ? "archive" : "backup"}`;
-      // The end of that millisecond, because the library rounds append times down.
-      const until = new Date(timeMs).toISOString().replace("Z", "999Z");
-      // A cut would end the records earlier.
-      const words = ["restore", dir, name, `--as=${copy}`, `--until=${until}`, "--ignore-cuts"];
+    const checkRestore = async (dir: string, count: number, timeMs?: number) => {
+      const copy = `${name}-at-${timeMs ?? "end"}-${dir === ARCHIVE_DIR ? "archive" : "backup"}`;
+      // A cut would end the records before that time.
+      const until = timeMs === undefined ? [] : [`--until=${endOf(timeMs)}`, "--ignore-cuts"];
+      const words = ["restore", dir, name, `--as=${copy}`, ...until];
       const { exitCode, messages } = await proglog(world, host, words);
       assert.equal(exitCode, 0, messages);
       const { partitions = 1 } = (await admin.getTopic(copy)).settings;
@@ -70,8 +74,11 @@ export const SPLIT_RESTORES = inEachSplitTopic(
         await insistOnBackup();
         // Several rounds of the archiver.
         await world.sleep(20_000);
-        for (const dir of [ARCHIVE_DIR, BACKUP_DIR])
-          for (const [count, timeMs] of timesMs) await checkRestore(dir, count, timeMs);
+        for (const dir of [ARCHIVE_DIR, BACKUP_DIR]) {
+          for (const [count, timeMs] of [...timesMs].slice(0, -1))
+            await checkRestore(dir, count, timeMs);
+          await checkRestore(dir, Math.max(...timesMs.keys()));
+        }
       },
     };
   },
