@@ -659,7 +659,8 @@ async def perform_on_topic(log: Any, request: Json) -> Any:
                 "keyErasure": erasure and from_erasure(erasure),
             }
         case "addPartitions":
-            await resolve(topic.add_partitions(request["total"], partitioning="client"))
+            rule = {} if request.get("splits") else {"partitioning": "client"}
+            await resolve(topic.add_partitions(request["total"], **rule))
         case "deleteTopic":
             await resolve(topic.delete())
         case "createGroup":

@@ -37,6 +37,7 @@ type request struct {
 	Record                                               newRecord
 	Records                                              []newRecord
 	Partition                                            *int
+	Splits                                               bool
 	Limit, Concurrency, Total                            int
 	Settings                                             settings
 	keyFields

@@ -301,7 +301,11 @@ func (r *request) administer(ctx context.Context, topic *proglog.Topic) (_ objec
 		}
 		_, err = topic.Update(ctx, ofTopic)
 	case "addPartitions":
-		err = topic.AddPartitions(ctx, r.Total, proglog.PartitionByClient)
+		partitioning := proglog.PartitionByClient
+		if r.Splits {
+			partitioning = 0
+		}
+		err = topic.AddPartitions(ctx, r.Total, partitioning)
 	case "deleteTopic":
 		err = topic.Delete(ctx)
 	case "getTopic":

@@ -478,7 +478,11 @@ async function administer(log: Log, request: Json): Promise<unknown> {
   const { op, topic, group } = request;
   const admin = createAdmin(log);
   if (op === "addPartitions")
-    return await admin.addPartitions(topic, request.total, { partitioning: "client" });
+    return await admin.addPartitions(
+      topic,
+      request.total,
+      request.splits ? {} : { partitioning: "client" },
+    );
   if (request.writesBack)
     return void (await admin.updateTopic(topic, (await admin.getTopic(topic)).settings));
   if (op === "getTopic") {

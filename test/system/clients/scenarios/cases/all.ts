@@ -17,6 +17,7 @@ import { PARTITIONS } from "./partitions.ts";
 import { READ_MODELS } from "./read-models.ts";
 import { READS } from "./reads.ts";
 import { SCHEDULES } from "./schedules.ts";
+import { SPLITS } from "./splits.ts";
 import { TRANSACTIONS } from "./transactions.ts";
 import { TWO_CLUSTERS } from "./two-clusters.ts";
 import { WORKERS } from "./workers.ts";
@@ -36,6 +37,7 @@ export const SCENARIOS: readonly Scenario[] = [
   JOB_HANDLES,
   CANCELED_JOBS,
   GROWTH,
+  SPLITS,
   ADMINISTRATION,
   FAILOVERS,
   TRANSACTIONS,
