@@ -194,7 +194,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "Retention, compaction or compression makes no progress in {{ $value }} replicas on {{ $labels.instance }}, so its disk may fill up."
+          summary: "Retention, compaction, compression or a split makes no progress in {{ $value }} replicas on {{ $labels.instance }}."
           description: "Run `proglog cluster status` to see the topics. Read the server's log, and check its free disk space and the archive."
       - alert: ProglogArchiveBehind
         expr: proglog_archive_lag_seconds > 300

@@ -21,6 +21,16 @@ export interface TopicSet {
   readonly count: number;
 }
 
+/** See `SplitStatus` in topic_service.proto. */
+export interface SplitStatus {
+  readonly isPruning: boolean;
+  readonly awaitedCount: number;
+  readonly replicas: readonly {
+    readonly nodeId: string;
+    readonly pendingBytes: number | undefined;
+  }[];
+}
+
 export interface DiskState {
   readonly freeBytes: number;
   readonly totalBytes: number;
@@ -413,6 +423,8 @@ export interface ClusterView {
   routePartition(address: PartitionAddress, need: TopicNeed): PartitionRoute;
   /** Undefined unless this server has a replica of the partition. It is as cheap. */
   splitGateOf(address: PartitionAddress): SplitGate | undefined;
+  /** Undefined unless the replica here has an unfinished split. */
+  splitStatusOf(partitionId: number): Promise<SplitStatus | undefined>;
   /**
    * Reports an assertion that failed during a request for the partition, and quarantines its replica on this server.
    * @returns false if the error cannot be contained, so that the server must exit

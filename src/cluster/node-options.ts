@@ -116,6 +116,8 @@ export interface NodeSettings {
   readonly clientStateBytesMax: number;
   /** Memory for the packed dead letters in all replicas. Their reasons may take a quarter as much again. */
   readonly deadLetterBytesMax: number;
+  /** A split is refused if the states of all replicas would then take more memory. */
+  readonly replicaBytesMax: number;
   /** Memory for the keys of all topics that are being compacted. Keys that do not fit are spilled to disk. */
   readonly compactionKeyBytesMax: number;
   /** Bytes and calls that wait because of these two; beyond them calls are refused (RATE_LIMITED). */
@@ -161,6 +163,7 @@ export const DEFAULT_NODE_SETTINGS: NodeSettings = {
   kafkaGroupBytesMax: 128 * MIB,
   clientStateBytesMax: 128 * MIB,
   deadLetterBytesMax: 256 * MIB,
+  replicaBytesMax: 1_024 * MIB,
   compactionKeyBytesMax: 64 * MIB,
   waitingBytesMax: 64 * MIB,
   waitingCountMax: 4_096,

@@ -42,6 +42,7 @@ import type {
   ReplicaInfo,
   ReplicaMove,
   ReplicaRoleInfo,
+  SplitStatus,
   TopicNeed,
 } from "./cluster-view.ts";
 import { hasLimitedGroup } from "./group-limits.ts";
@@ -53,6 +54,7 @@ import { holdersOf } from "./partition-leaders.ts";
 import { type CatalogueCheckpointer, foreignOutcome } from "./replicas/catalogue-replica.ts";
 import type { PartitionCheckpointer } from "./replicas/open-partition.ts";
 import { ServerFreshness } from "./server-freshness.ts";
+import { splitStatusOf } from "./splits/progress.ts";
 import { isRefusedInvitation } from "./startup/bootstrap.ts";
 import { summarize } from "./transactions/descriptions.ts";
 import type { TransactionSummary } from "./transactions/messages.ts";
@@ -176,6 +178,11 @@ export class NodeView implements ClusterView {
     const { catalogue, replicas } = this.#node;
     const entry = catalogue.state.get(topic);
     return entry && replicas.get(entry.id)?.handle.splitGate;
+  }
+
+  async splitStatusOf(partitionId: number): Promise<SplitStatus | undefined> {
+    const replica = this.#node.replicas.get(partitionId);
+    return replica && (await splitStatusOf(this.#node, replica));
   }
 
   contain(error: unknown, { topic }: PartitionAddress): boolean {

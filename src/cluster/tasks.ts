@@ -118,6 +118,7 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
       task("create and delete replicas", CONTROL, () => control.reconcile()),
       task("split partitions", CONTROL, () => control.splits.retry()),
       task("divide consumer groups after a split", CONTROL, () => splitGroups.advance()),
+      task("finish splits", every(500), () => control.splits.finishAll()),
       task("change the members of Raft groups", CONTROL, () => control.settleMembers()),
       task("place replicas", CONTROL, () => control.place()),
       task("announce replication factors", every(10_000), () =>

@@ -27,6 +27,7 @@ import { kafkaConfigsOf } from "../topics/definitions/kafka-configs.ts";
 import { checkKnownTopicName, checkTopicName } from "../topics/definitions/names.ts";
 import {
   effectiveSettings,
+  PARTITIONED_BY_CLIENT,
   type StoredSettingName,
   TOPIC_SETTING_TABLE,
   type TopicSettings,
@@ -53,6 +54,7 @@ import type { NodeView } from "./node-view.ts";
 import { checkNoOrderedBacklog } from "./ordered-backlog.ts";
 import { type AcceptedOutcome, foreignOutcome } from "./replicas/catalogue-replica.ts";
 import type { LocalReplica } from "./replicas/reconciler.ts";
+import { checkSplit } from "./splits/readiness.ts";
 import { checkGrowth, isSplit } from "./topic-growth.ts";
 import { completeBeforeDeletion } from "./transactions/deletion.ts";
 
@@ -110,7 +112,10 @@ export class TopicRegistry implements Topics {
     const given = { ...initial, ...own };
     needLevelOfSettings(this.#node.hasLevel, given);
     const isPartitioned = (given.partitions ?? 1) > 1;
-    const checked = isPartitioned ? given : TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS);
+    // With one partition, the rule decides only how the topic grows.
+    const unused =
+      given.partitioning === PARTITIONED_BY_CLIENT ? (["partitions"] as const) : FIXED_SETTINGS;
+    const checked = isPartitioned ? given : TOPIC_SETTING_TABLE.change(given, {}, unused);
     const entries = await this.#createEntries(name, checked, restoreSource);
     await this.#untilUsable(entries);
     return this.#infoOf(entries);
@@ -277,6 +282,8 @@ export class TopicRegistry implements Topics {
       settings,
       encoded.bytes.length,
     );
+    const parents = this.#node.catalogue.state.partitionsOf(name);
+    if (splits) await checkSplit(this.#node, name, parents, growth.partitionCount);
     if (growth.validateOnly) return partitionCount;
     const { topicCountMax } = this.#node.settings;
     const topic = { name, topicId, topicCountMax };

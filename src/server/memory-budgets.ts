@@ -88,6 +88,7 @@ export function budgetMemory(limitBytes: number, requestBytesMax: number) {
       kafkaGroupBytesMax: ofState(node.kafkaGroupBytesMax),
       clientStateBytesMax: ofState(node.clientStateBytesMax),
       deadLetterBytesMax: ofState(node.deadLetterBytesMax),
+      replicaBytesMax: ofState(node.replicaBytesMax),
       compactionKeyBytesMax: ofOne(node.compactionKeyBytesMax),
     },
   };

@@ -4,12 +4,52 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
+import { createClient } from "@connectrpc/connect";
+import { createConnectTransport } from "@connectrpc/connect-node";
 import { EXIT } from "../../src/base/command-errors.ts";
+import { GroupService } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { eventually } from "../support/eventually.ts";
 import { runCli } from "../support/in-process/cli.ts";
 import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 // Goal: cursors, data directories and backups continue across the growth of a topic from one partition to two and to three.
+
+test("a split is shown until it has finished", async (t) => {
+  const dir = makeDirectory();
+  const server = await LocalServer.start(join(dir, "data"));
+  t.after(async () => {
+    await server.stop();
+    removeDirectory(dir);
+  });
+  const run = async (line: string, code = 0) => {
+    const result = await server.run(line.split(" "));
+    assert.equal(result.code, code, `${line}: ${result.stderr}`);
+    return `${result.stdout}${result.stderr}`;
+  };
+  const transport = createConnectTransport({
+    baseUrl: `http://${server.address}`,
+    httpVersion: "1.1",
+  });
+  const groups = createClient(GroupService, transport);
+  const names = { topic: "jobs", group: "slow" };
+  await run("queue create jobs slow --partitions 2");
+  await run("produce jobs --key key-0 -m job");
+  await groups.receive({ ...names, member: "m", sequence: 1n, wait: { seconds: 30n } });
+  const add = "topic add-partitions jobs --total";
+  assert.match(await run(`${add} 5`, EXIT.usage), /a multiple of 2, such as 4 or 6/);
+  assert.match(await run(`${add} 4 --partitioning client`, EXIT.usage), /partitioned by key/);
+  assert.match(await run(`${add} 64 --dry-run`), /Would add 62 partitions/);
+  assert.match(await run(`${add} 8 --no-wait`), /Added 6 partitions/);
+  assert.match(await run("topic get jobs"), /^split +waiting for \d+ of the jobs/m);
+  const { stdout } = await server.run(["doctor"]);
+  assert.match(`${stdout}`, /the split of topic jobs is unfinished/);
+  const waiting = run(`${add} 8`);
+  const refused = await server.run(`${add} 16`.split(" "));
+  assert.match(refused.stderr, /has not finished the previous split/);
+  await groups.deleteGroup(names);
+  assert.match(await waiting, /already has 8 partitions.*The split has finished/s);
+  assert.doesNotMatch(await run("topic get jobs"), /^split/m);
+});
 
 test("a topic grows twice", async (t) => {
   const dir = makeDirectory();
@@ -46,11 +86,7 @@ test("a topic grows twice", async (t) => {
   await run("backup @each");
   await run("backup @partial");
   const ofOne = await mark();
-  assert.match(
-    await run("topic add-partitions events --total 2", EXIT.usage),
-    /add --partitioning client/,
-  );
-  await run("topic add-partitions events --total 2 --partitioning client");
+  await run("topic add-partitions events --total 2");
   await append("events~1", "b");
   await read("events --cursor-file @two");
   await read("events --partition 1 --cursor-file @own");

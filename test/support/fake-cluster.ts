@@ -70,6 +70,8 @@ export class FakeCluster implements ClusterView {
     return this.memberList.some((member) => member.nodeId === nodeId && member.isUp === false);
   }
 
+  async splitStatusOf(): Promise<undefined> {}
+
   splitGateOf(): undefined {
     return undefined;
   }

@@ -5,7 +5,7 @@ export const OVERDUE_CHECK_MS = 60_000;
 const OVERDUE_MS = 15 * OVERDUE_CHECK_MS;
 const TOPICS_NAMED_MAX = 5;
 
-/** A leader trims, plans compactions and erasures, and forgets aborted records. Every replica deletes, compacts, purges and compresses its own files. */
+/** A leader trims, plans compactions and erasures, and forgets aborted records. Every replica deletes, compacts, purges, compresses and splits its own files. */
 const STEPS = {
   trim: "retention",
   delete: "retention",
@@ -15,6 +15,8 @@ const STEPS = {
   purge: "erasure of deleted keys",
   compress: "compression",
   forget: "erasure of aborted records",
+  fork: "split",
+  divide: "clean-up after the split",
 } as const;
 
 const WAITS_FOR_SERVER =
@@ -91,7 +93,8 @@ export class OverdueMaintenance {
   #overdue() {
     return [...this.#stalls].flatMap(([step, stalls]) =>
       [...stalls.values()]
-        .filter(({ checkCount }) => checkCount >= this.#checkCountMax)
+        // Requests wait for the first step of a split.
+        .filter(({ checkCount }) => checkCount >= (step === "fork" ? 2 : this.#checkCountMax))
         .map((stall) => ({ ...stall, work: STEPS[step] })),
     );
   }

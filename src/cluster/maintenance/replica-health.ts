@@ -10,6 +10,8 @@ import { splitTag } from "../peers/protocol.ts";
 import { askStanding, REPLICA_PROTOCOL, type ReplicaHandlers } from "../peers/replica-calls.ts";
 import type { DamagedReplica, LocalReplica } from "../replicas/reconciler.ts";
 import { splitGroupHandlers } from "../splits/consumer-groups.ts";
+import { pendingBytesOf } from "../splits/progress.ts";
+import { findObstacle } from "../splits/readiness.ts";
 import { CatalogueCheck } from "./catalogue-check.ts";
 import { HistoryChecks } from "./history-checks.ts";
 import { expiryHandlers } from "./key-expiry.ts";
@@ -120,6 +122,8 @@ export class ReplicaHealth {
       },
       finishErasure: (wanted) => this.#node.purge.finish(wanted),
       finishSplit: (request) => finishSplit(this.#node, request),
+      splitObstacle: (asked) => findObstacle(this.#node, asked),
+      splitProgress: (asked) => pendingBytesOf(this.#node, asked),
       ...keyIndexHandlers(this.#node),
       ...expiryHandlers(this.#node),
       ...splitGroupHandlers(this.#node),

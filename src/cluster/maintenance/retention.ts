@@ -5,6 +5,7 @@ import type { Archiver } from "../backup/archiver.ts";
 import { isClockFar } from "../clock-watch.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
+import { isSplitHeldUp, splitWorkOf } from "../splits/progress.ts";
 import { CleanerWorkers } from "./cleaner-workers.ts";
 import { KeyErasurePlanner } from "./key-erasure.ts";
 import { type MaintenanceStep, OverdueMaintenance } from "./overdue.ts";
@@ -81,6 +82,12 @@ export class Retention {
         return dueIf(!isServed && cleaner.isDue);
       case "compress":
         return isServed || machine.isCompacting ? undefined : cleaner.nextToShrink(0)?.base;
+      case "fork":
+        return dueIf(isSplitHeldUp(this.#node, replica));
+      case "divide": {
+        const { isPruning, pendingBytes } = splitWorkOf(machine);
+        return isPruning || (pendingBytes > 0 && !isServed) ? pendingBytes : undefined;
+      }
       case "forget": {
         // A running replica may take hours to erase, and reports itself if it makes no progress.
         const { abortedErasedEnd, forgottenEnd } = state.transactions;

@@ -72,6 +72,18 @@ const REPLICA_CALLS = {
     }),
     response: FLAG,
   },
+  /** See `findObstacle`. It and the next one exist from feature level 26 on. */
+  splitObstacle: {
+    tag: 70,
+    request: struct({ partitionIds: listOf(INTEGER), countBefore: INTEGER, count: INTEGER }),
+    response: optional(TEXT),
+  },
+  /** See `pendingBytesOf`. */
+  splitProgress: {
+    tag: 71,
+    request: struct({ partitionId: INTEGER, count: INTEGER }),
+    response: optional(INTEGER),
+  },
   /** See `ExpiryHost.askLeader`. It exists from feature level 26 on. */
   expireKeys: {
     tag: 62,

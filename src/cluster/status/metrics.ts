@@ -176,8 +176,15 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
     "Topics whose replica on this server has not yet been compacted up to the offset that the leader chose.",
     ({ topics }) => sumOf(topics, ({ machine }) => Number(machine.isCompacting)),
   ),
+  proglog_splitting_replicas: gauge(
+    "Replicas on this server whose partition has not finished its last split.",
+    ({ topics }) =>
+      sumOf(topics, ({ handle, machine }) =>
+        Number(handle.splitGate.isClosed || machine.state.isSplitUnfinished),
+      ),
+  ),
   proglog_maintenance_overdue_replicas: gauge(
-    "Replicas on this server whose retention, compaction or compression is due, but has made no progress for at least 15 minutes.",
+    "Replicas on this server whose retention, compaction, compression or split is due, but has made no progress for at least 15 minutes, or 2 if requests wait for the split.",
     ({ retention }) => retention.overdue.replicaCount,
   ),
   proglog_archive_lag_seconds: gauge(

@@ -2,6 +2,7 @@ import type {
   ArchiveStatus,
   KeyErasureStatus,
   PartitionRoute,
+  SplitStatus,
 } from "../../cluster/cluster-view.ts";
 import type { TransactionSummary } from "../../cluster/transactions/messages.ts";
 import {
@@ -9,7 +10,6 @@ import {
   Partitioning,
   TopicService,
 } from "../../gen/proglog/v1/topic_service_pb.ts";
-import { fieldError } from "../../service/request-errors.ts";
 import { requireAll } from "../../service/routing/all-partitions.ts";
 import {
   ADD_PARTITIONS,
@@ -78,6 +78,7 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
           status,
           compaction,
           keyErasure,
+          split,
           deduplication,
           hasArchivedName,
           archive,
@@ -101,6 +102,7 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
               ...(leader !== undefined && { leader }),
               ...(deduplication && { deduplication: toDeduplicationMessage(deduplication) }),
               ...(keyErasure && { keyErasure: toKeyErasureMessage(keyErasure) }),
+              ...(split && { split: toSplitMessage(split) }),
               ...(compaction !== undefined && {
                 compaction: {
                   cleanOffset: BigInt(compaction.cleanOffset),
@@ -152,16 +154,13 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
     addPartitions: messages(
       method.addPartitions,
       ADD_PARTITIONS,
-      ({ topic, partitions, partitioning, validateOnly }) => {
-        if (partitioning === Partitioning.KEY)
-          throw fieldError("partitioning", "a topic that grows is partitioned by client");
-        return {
-          topic,
-          partitionCount: partitions,
-          isByClient: partitioning === Partitioning.CLIENT,
-          validateOnly,
-        };
-      },
+      ({ topic, partitions, partitioning, validateOnly }) => ({
+        topic,
+        partitionCount: partitions,
+        isByClient: partitioning === Partitioning.CLIENT,
+        isByKey: partitioning === Partitioning.KEY,
+        validateOnly,
+      }),
       (previousPartitions) => ({ previousPartitions }),
     ),
 
@@ -225,6 +224,17 @@ function toDeduplicationMessage(status: DeduplicationStatus) {
     maxIds: BigInt(idsMax),
     evictedIds: BigInt(evictedIds),
     ...(shortenedWindowMs !== undefined && { shortenedWindow: toDuration(shortenedWindowMs) }),
+  };
+}
+
+function toSplitMessage({ awaitedCount, isPruning, replicas }: SplitStatus) {
+  return {
+    pruning: isPruning,
+    awaitedOutcomes: awaitedCount,
+    replicas: replicas.map(({ nodeId, pendingBytes }) => ({
+      serverId: nodeId,
+      ...(pendingBytes !== undefined && { pendingBytes: BigInt(pendingBytes) }),
+    })),
   };
 }
 

@@ -272,6 +272,8 @@ const SINGLE_COMMANDS = {
   "walked-deadlines": [67, WALKED_DEADLINES],
   /** Divides this partition, whose topic now has `count` of them (`split-commands.ts`). */
   split: [72, struct({ partition: INTEGER, count: INTEGER })],
+  /** Notes that the split into `count` partitions has finished in all replicas. */
+  "finish-split": [73, struct({ count: INTEGER })],
   /** Drops foreign records from the state after a split (`prune-commands.ts`). */
   prune: [77, PRUNING],
 } as const satisfies CommandFormats;

@@ -28,6 +28,7 @@ export function refusalOfCommand(
     return levelRefusal(hasLevel, LEVELS.keyExpiry, "give a key a time to live");
   if (
     command.kind === "split" ||
+    command.kind === "finish-split" ||
     command.kind === "prune" ||
     (command.kind === "append" && (command.partitionCount ?? command.movedIds) !== undefined)
   )

@@ -146,6 +146,8 @@ interface SectionData {
   tombstoneRemoval: TombstoneRemoval;
   /** Undefined unless the partition has been split, or has come from a split. */
   lineage: Lineage | undefined;
+  /** The number of partitions after the last split that has finished in all replicas. */
+  finishedSplitCount: number | undefined;
 }
 
 /** The fields outside {@link SectionData} precede the sections in the encoding, and their list is final. */
@@ -195,6 +197,7 @@ export function newPartitionData(extent: PartitionExtent): PartitionData {
     deadlines: undefined,
     tombstoneRemoval: NO_TOMBSTONE_REMOVAL,
     lineage: undefined,
+    finishedSplitCount: undefined,
   };
 }
 
@@ -397,6 +400,11 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
   deadlines: {
     tag: 39,
     codec: DEADLINES,
+    isUsed: () => true,
+  },
+  finishedSplitCount: {
+    tag: 46,
+    codec: INTEGER,
     isUsed: () => true,
   },
   lineage: {

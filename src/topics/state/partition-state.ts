@@ -359,6 +359,11 @@ export class PartitionState {
     return this.#data.lineage;
   }
 
+  get isSplitUnfinished(): boolean {
+    const { finishedSplitCount, lineage } = this.#data;
+    return lineage?.splits.at(-1)?.count !== finishedSplitCount && lineage !== undefined;
+  }
+
   get producerCount(): number {
     return this.#data.producers.count;
   }
@@ -610,6 +615,9 @@ export class PartitionState {
         return { kind: "compacted" };
       case "split":
         return split(data, command, raftIndex);
+      case "finish-split":
+        data.finishedSplitCount = Math.max(data.finishedSplitCount ?? 0, command.count);
+        return { kind: "compacted" };
       case "prune":
         return prune(data, command);
       case "release":

@@ -191,6 +191,7 @@ function merged(end: RestoreEnd): PartitionData {
       nextOffset,
     ),
     lineage: archived.lineage && restoredLineage(archived.lineage, nextOffset, isNewer),
+    finishedSplitCount: undefined,
     kept: own.kept,
     leftovers: own.leftovers,
     // The archive may have tombstones that the original had removed, with the records that they erase.

@@ -126,3 +126,16 @@ test("Nothing is overdue in topics that are busy, idle, or kept for a consumer g
   }
   assert.equal(node.topics.topic("held").status().firstOffset, 0);
 });
+
+test("The status reports a split that holds up requests within minutes", async () => {
+  const { node, clock, fs } = await startNode();
+  await node.topics.create("t", {});
+  await write(node, "t");
+  const release = fs.hold({ op: "link", path: /seed/ });
+  await node.topics.grow("t", { partitionCount: 2, isByClient: false, validateOnly: false }, {});
+  await clock.advance(4 * MINUTE_MS);
+  assert.match(`${await overdue(node)}`, /no progress with the split of "t~0"/);
+  release();
+  await clock.advance(2 * MINUTE_MS);
+  assert.deepEqual(await overdue(node), []);
+});

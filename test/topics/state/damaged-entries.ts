@@ -78,6 +78,7 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
   "remove-tombstones": { kind: "remove-tombstones", mark: 2 },
   "walked-deadlines": { kind: "walked-deadlines", beforeUs: 3_000_000, endOffset: 2 },
   split: { kind: "split", partition: 0, count: 2 },
+  "finish-split": { kind: "finish-split", count: 2 },
   prune: {
     kind: "prune",
     offsets: [1, 2],

@@ -68,6 +68,7 @@ export class TopicTwin {
       case "settings-promising":
       case "end-promise":
       case "split":
+      case "finish-split":
       case "prune":
       case "walked-deadlines":
       case "note-deletion":

@@ -414,7 +414,7 @@ export type GroupStatus = Message<"proglog.v1.GroupStatus"> & {
    * records from `position` onward, in flight, awaiting redelivery, and blocked behind
    * earlier records of their key. It excludes dead letters and the records of open and
    * aborted transactions, and may include records that compaction has removed. While
-   * `blocked_records` is not set, it is a lower bound.
+   * `blocked_records` is not set, it is a lower bound, or an estimate after a split.
    *
    * @generated from field: uint64 lag_records = 2;
    */

@@ -344,7 +344,8 @@ export type ProduceResponse = Message<"proglog.v1.ProduceResponse"> & {
   /**
    * One item for each record, in the order of the request. Set only if the records went to
    * several partitions. `partition` is then absent, and `first_offset`, `last_offset` and
-   * `append_time_unix_us` describe only the first record.
+   * `append_time_unix_us` describe only the first record. It is also set, beside `partition`,
+   * if a record repeats an ID that another partition stored before the topic grew.
    *
    * @generated from field: repeated proglog.v1.ProducedRecord records = 10;
    */
@@ -1158,7 +1159,8 @@ export type GetLatestRequest = Message<"proglog.v1.GetLatestRequest"> & {
 
   /**
    * Fail with KEYS_SPAN_PARTITIONS or PARTITION_REQUIRED unless all keys can be read from one
-   * snapshot.
+   * snapshot. If the request names a partition, it is then served even if another one has a
+   * later record of a key.
    *
    * @generated from field: bool one_partition = 20;
    */

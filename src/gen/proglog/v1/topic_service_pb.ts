@@ -220,8 +220,8 @@ export type TopicSettings = Message<"proglog.v1.TopicSettings"> & {
   partitions?: number | undefined;
 
   /**
-   * How records with a key are assigned to partitions. The default is KEY. It has no
-   * effect with one partition. Only AddPartitions can change it, when such a topic grows.
+   * How records with a key are assigned to partitions. The default is KEY. With one
+   * partition, it decides only how the topic grows. Only AddPartitions can change it.
    *
    * @generated from field: optional proglog.v1.Partitioning partitioning = 21;
    */

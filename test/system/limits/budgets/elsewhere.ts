@@ -4,6 +4,7 @@ export const TESTED_ELSEWHERE: readonly (readonly [
   file: string,
   title: string,
 ])[] = [
+  [["replicaBytesMax"], "cluster/splits", "without the memory for its children"],
   // Work waits for these.
   [
     ["intakeBytesMax", "large_requests"],

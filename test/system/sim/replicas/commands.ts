@@ -65,6 +65,7 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
   "reset-id-times": [1, ({ leader }) => leader.handle.resetIdTimes()],
   // Only the focus on splits gives it a weight.
   split: [0, splitTopic],
+  "finish-split": [0, () => false],
   prune: [0, () => false],
   "walked-deadlines": [
     1,
