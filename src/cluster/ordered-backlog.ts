@@ -43,7 +43,8 @@ export async function checkNoOrderedBacklog(
   await forEachOf(asked, CALLS_AT_ONCE, async ({ id, name }) => {
     const group = await calls.call(id, "findOrderedBacklog", {});
     if (group === undefined) return;
-    const split = partitions.length === 1 ? ", or omit partitioning to split the topic" : "";
+    const split =
+      partitions.length === 1 ? ", or choose partitioning by key to split the topic" : "";
     throw new ProglogError(
       "SETTING_INVALID",
       `Cannot add partitions to topic "${topic}": its consumer group "${group}" orders by key and has unfinished jobs in "${name}", which later jobs would overtake. ` +

@@ -10,9 +10,9 @@ import type { LocalNode } from "./local-node.ts";
 import type { LocalReplica } from "./replicas/reconciler.ts";
 
 /** Whether the topic grows by splitting its partitions. One with several partitions keeps its rule. */
-export function isSplit({ handle }: LocalReplica, { isByClient }: Growth): boolean {
-  const isByKey = handle.info.settings.partitioning !== PARTITIONED_BY_CLIENT;
-  return handle.partition?.topic.isByKey ?? (isByKey && !isByClient);
+export function isSplit({ handle }: LocalReplica, { isByClient, isByKey }: Growth): boolean {
+  if (handle.partition !== undefined) return handle.partition.topic.isByKey;
+  return isByKey || (!isByClient && handle.info.settings.partitioning !== PARTITIONED_BY_CLIENT);
 }
 
 /**
@@ -40,6 +40,10 @@ export function checkGrowth(node: LocalNode, first: LocalReplica, growth: Growth
       `Cannot ${what}: the topic is reserved by the server`,
       { metadata: { topic } },
     );
+  }
+  if (splits ? growth.isByClient : growth.isByKey) {
+    const rule = splits ? "key" : "client";
+    throw invalid("partitioning", `it is partitioned by ${rule}, which cannot be changed`);
   }
   if (splits && partitionCount % present !== 0) {
     const lower = partitionCount - (partitionCount % present);

@@ -1,12 +1,6 @@
 import { mayKnow } from "../access/caller.ts";
-import { ProglogError } from "../base/errors.ts";
-import { topicOfName } from "../base/partitions.ts";
 import type { ErasureCall, TopicNeed } from "../cluster/cluster-view.ts";
-import {
-  PARTITIONED_BY_CLIENT,
-  type StoredSettingName,
-  type TopicSettings,
-} from "../topics/definitions/settings.ts";
+import type { StoredSettingName, TopicSettings } from "../topics/definitions/settings.ts";
 import type { Growth } from "../topics/topics.ts";
 import { ANY_PART, WHOLE_TOPIC } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";
@@ -131,10 +125,7 @@ export const UPDATE_TOPIC = operation(
   },
 );
 
-export interface GrowRequest extends TopicRequest, Growth {
-  /** The caller expects the topic to be partitioned by key. */
-  readonly isByKey?: boolean;
-}
+export type GrowRequest = TopicRequest & Growth;
 
 /** The leader of the first partition serves it, because the new ones get its settings and consumer groups. */
 export const ADD_PARTITIONS = operation(
@@ -142,13 +133,6 @@ export const ADD_PARTITIONS = operation(
   async (node, request: GrowRequest, caller) => {
     const topic = node.topicOf(request);
     const { partition } = topic;
-    const isByKey =
-      partition?.topic.isByKey ?? topic.info.settings.partitioning !== PARTITIONED_BY_CLIENT;
-    if (isByKey ? request.isByClient && partition !== undefined : request.isByKey) {
-      const rule = isByKey ? "key" : "client";
-      const message = `Cannot change the partitioning of topic "${topicOfName(request.topic)}": it is partitioned by ${rule}. Omit the partitioning`;
-      throw new ProglogError("SETTING_INVALID", message, { metadata: { field: "partitioning" } });
-    }
     // Changes run one at a time. Validation comes first, so that requests which change nothing do not queue.
     const validation = { ...request, validateOnly: true };
     const count = await node.present.grow(request.topic, validation, { caller });

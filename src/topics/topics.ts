@@ -166,8 +166,10 @@ export interface Appending extends Waiting {
 /** See `AddPartitionsRequest` in topic_service.proto. */
 export interface Growth {
   readonly partitionCount: number;
-  /** The caller has chosen partitioning by client. It matters only for a topic with one partition. */
+  /** The caller has chosen partitioning by client. Only a topic with one partition can change its rule. */
   readonly isByClient: boolean;
+  /** The same for partitioning by key. */
+  readonly isByKey?: boolean;
   readonly validateOnly: boolean;
 }
 

@@ -41,7 +41,7 @@ test("a split is shown until it has finished", async (t) => {
   assert.match(await run(`${add} 64 --dry-run`), /Would add 62 partitions/);
   assert.match(await run(`${add} 8 --no-wait`), /Added 6 partitions/);
   assert.match(await run("topic get jobs"), /^split +waiting for \d+ of the jobs/m);
-  const { stdout } = await server.run(["doctor"]);
+  const { stdout } = await server.run(["doctor", server.address]);
   assert.match(`${stdout}`, /the split of topic jobs is unfinished/);
   const waiting = run(`${add} 8`);
   const refused = await server.run(`${add} 16`.split(" "));
@@ -80,7 +80,7 @@ test("a topic grows twice", async (t) => {
   await run("topic create events --partitioning client");
   const { id } = JSON.parse(await run("topic get events -o json")).topic;
   await run("topic update events --max-record-bytes 2KiB");
-  await run("group create events workers");
+  await run("group create events workers --order none");
   await append("events", "a");
   await read("events --cursor-file @one");
   await run("backup @each");

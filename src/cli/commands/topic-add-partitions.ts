@@ -18,7 +18,8 @@ import { plural, printSizeRoughly, protoJson } from "../results.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
 
 const TOTAL = integer({ min: 1, max: PARTITION_COUNT_MAX });
-const BY_CLIENT = choice("client");
+const RULE = choice("key", "client");
+const RULES = { key: Partitioning.KEY, client: Partitioning.CLIENT };
 
 const LOOK_MS = 500;
 /** Without a terminal, the progress is written this often. */
@@ -38,8 +39,8 @@ export const addPartitionsCommand = serverCommand({
     flag("--total N", "Number of partitions that the topic should have. Required."),
     flag(
       "--partitioning RULE",
-      "Do not split a topic with one partition, but let clients select the partitions from now on.",
-      { type: BY_CLIENT },
+      "The rule from now on of a topic with one partition. The default is key, unless the topic was created with client.",
+      { type: RULE },
     ),
     flag("--no-wait", "Return as soon as the split has begun."),
     flag("--dry-run", "Check that the topic can grow, and change nothing."),
@@ -54,10 +55,9 @@ export const addPartitionsCommand = serverCommand({
     const topic = input.argument("NAME");
     const partitions = input.read("total", TOTAL);
     if (partitions === undefined) throw new UsageError("--total is required");
-    const isByClient = input.read("partitioning", BY_CLIENT) !== undefined;
+    const rule = input.read("partitioning", RULE);
     const validateOnly = input.has("dry-run");
-    const rule = isByClient && { partitioning: Partitioning.CLIENT };
-    const request = { topic, partitions, validateOnly, ...rule };
+    const request = { topic, partitions, validateOnly, ...(rule && { partitioning: RULES[rule] }) };
     const response = await server.topics.addPartitions(request).catch((cause: unknown) => {
       const failure = failureOf(cause);
       if (failure.reason !== "SETTING_INVALID") throw cause;
@@ -70,7 +70,7 @@ export const addPartitionsCommand = serverCommand({
     else if (validateOnly) context.say(`Would add ${added} to topic ${topic}`);
     else context.say(`Added ${added} to topic ${topic}, which now has ${partitions}`);
     context.print(protoJson(AddPartitionsResponseSchema, response));
-    if (!validateOnly && !input.has("no-wait") && !isByClient && partitions > 1)
+    if (!validateOnly && !input.has("no-wait") && rule !== "client" && partitions > 1)
       await followSplit(server, topic, isUnchanged, context);
   },
 });
