@@ -18,14 +18,14 @@ export async function applyRest(
 ): Promise<number> {
   const { partitionId, replicaId, raft, machine } = partition;
   raft.stop(onlyRead());
+  // The entry of a split may not be committed, and a checkpoint would have the index at which Raft has stopped.
+  if ("seedPause" in machine) machine.seedPause?.disable();
   let count = 0;
   for await (const entry of journal.entries(replicaId, raft.appliedIndex + 1)) {
     const { index, term, kind, payload } = entry;
     if (index >= endIndex) break;
     if (kind > ENTRY_KIND_MAX) throw entryUnknown(replicaId, index, kind);
     if (kind !== ENTRY_COMMAND) continue;
-    // The entry of a split may not be committed, and no checkpoint could describe it.
-    if ("seedPause" in machine) machine.seedPause?.end();
     while (!machine.canApply()) await machine.whenCanApply();
     while (!machine.isReadyFor(payload)) await machine.whenReadyFor(payload);
     try {

@@ -25,7 +25,7 @@ export class SeedPause {
   }
 
   get seed(): Captured["seed"] {
-    return this.#current && { count: this.#current.count, onSaved: () => this.end() };
+    return this.#current && { count: this.#current.count, onSaved: () => this.#end() };
   }
 
   /** @param count the topic's new number of partitions */
@@ -42,7 +42,7 @@ export class SeedPause {
     this.#onBegin = undefined;
   }
 
-  end(): void {
+  #end(): void {
     const current = this.#current;
     if (current === undefined) return;
     this.#current = undefined;

@@ -6,6 +6,7 @@ import { allPartitions, partitionName, partitionOfKey } from "../../../src/base/
 import { repairDirectory } from "../../../src/cli/commands/log-verify.ts";
 import { verifyDirectory } from "../../../src/cli/offline/verify-directory.ts";
 import type { Node } from "../../../src/cluster/node.ts";
+import { applyRest } from "../../../src/cluster/replicas/apply-rest.ts";
 import { RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
 import { hasHardLinks } from "../../../src/storage/seed.ts";
 import type { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
@@ -261,6 +262,19 @@ for (const [step, path] of [
     });
   }
 }
+
+test("a split that is applied without being committed leaves no seed", async () => {
+  const cluster = await withTopic(3);
+  const server = cluster.server("a");
+  for (const name of ["b", "c"]) cluster.kill(name);
+  const { checkpointer, handle, machine } = replicaOf(server, 0) ?? assert.fail();
+  handle.split(2).catch(() => {});
+  await cluster.clock.advance(50);
+  await cluster.run(applyRest(server.node.work.journal, checkpointer));
+  await cluster.clock.advance(50);
+  assert.equal(machine.state.settings.partitions, 2);
+  assert.deepEqual(await seedsOf(server), []);
+});
 
 test("without hard links, a split copies the files", async () => {
   const cluster = await withTopic(1);
