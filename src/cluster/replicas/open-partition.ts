@@ -122,14 +122,14 @@ async function createChild(
   seed: SeedName,
 ): Promise<PartitionCheckpointer> {
   const { fs, journal } = context;
-  const checkpoint = await readSeed(fs, seed);
+  const checkpoint = childCheckpointOf(entry, await readSeed(fs, seed));
+  // Decoded again, as after a restart: the encoding omits tables that the child has left unused.
   const found = { ...atCheckpoint(entry, checkpoint), conf: firstMembersOf(entry).conf };
-  found.state.becomeChild(partitionOf(entry)?.index ?? 0);
-  const { startOffset, nextOffset, extent } = checkpoint;
+  const { startOffset, nextOffset, extent, state } = checkpoint;
   try {
     await linkFromSeed(fs, seed, topicDir(entry.id));
     const inherited = { startOffset, nextOffset, extent };
-    await addReplica(context, placeOf(entry), found, found.state.encode(), true, inherited);
+    await addReplica(context, placeOf(entry), found, state, true, inherited);
   } catch (error) {
     // The links would outlive the topic if it were deleted before the next attempt.
     if (!isFatal(error) && journal.replica(entry.replicaId) === undefined)
@@ -137,6 +137,12 @@ async function createChild(
     throw error;
   }
   return await openFound(context, entry, found, { isNew: true });
+}
+
+function childCheckpointOf(entry: LocalEntry, parents: Checkpoint): Checkpoint {
+  const { state } = atCheckpoint(entry, parents);
+  state.becomeChild(partitionOf(entry)?.index ?? 0);
+  return { ...parents, state: state.encode() };
 }
 
 /**
