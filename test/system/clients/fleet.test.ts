@@ -4,22 +4,36 @@
 // @schedule real-timers
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { cpSync, readFileSync } from "node:fs";
 import { delimiter, join, resolve } from "node:path";
+import { createInterface } from "node:readline";
 import { test } from "node:test";
-import {
-  makeDirectory,
-  removeDirectory,
-  ServerProcess,
-} from "../../support/child-process/server.ts";
-import { commandsOf, READERS_PATH, runInShell } from "./support/example-readme.ts";
+import { connect } from "proglog";
+import { createAdmin } from "proglog/admin";
+import { ClusterProcesses } from "../../support/child-process/cluster.ts";
+import { makeDirectory, removeDirectory } from "../../support/child-process/server.ts";
+import { commandsOf, READERS_PATH, runInShell, startInShell } from "./support/example-readme.ts";
+import { beginSplit, whenSplit } from "./support/splits.ts";
 
-test("the fleet example prints what its README shows, on one partition and on eight", async (t) => {
+/** After these lines, the program waits for an expiry: first with a live list, and then for a lock. */
+const SPLITS = [
+  { after: "After truck-3 has reported", total: 2, killed: "growing~0" },
+  { after: "Ben gets the lock", total: 8, killed: "growing~1" },
+];
+
+test("the fleet example prints what its README shows, on eight partitions, and while one splits under kill -9", async (t) => {
   const { serve, writeProtos, generate, createTopic, run } = commandsOf("fleet");
   assert.equal(serve, "proglog serve");
   const dir = makeDirectory("fleet");
-  const server = await ServerProcess.start(join(dir, "data"));
-  t.after(() => server.kill().finally(() => removeDirectory(dir)));
+  const cluster = await ClusterProcesses.start({ dir });
+  const [server = assert.fail()] = cluster.nodes;
+  const log = connect(cluster.nodes.map(({ url }) => url));
+  t.after(async () => {
+    await log.close();
+    await cluster.close();
+    removeDirectory(dir);
+  });
   const cwd = join(dir, "fleet");
   for (const name of ["go.mod", "go.sum", "main.go"])
     cpSync(join("examples/fleet", name), join(cwd, name));
@@ -27,6 +41,31 @@ test("the fleet example prints what its README shows, on one partition and on ei
   const terminal = { cwd, env: { PATH, PROGLOG_SERVER: server.address } };
   await runInShell([writeProtos, generate, createTopic].join("\n"), terminal);
   const shown = /```text\n(.*?)```/s.exec(readFileSync("examples/fleet/README.md", "utf8"))?.[1];
-  for (const command of [run, "go run . default"])
-    assert.equal(await runInShell(`${command} http://${server.address}`, terminal), shown);
+  assert.equal(await runInShell(`${run} ${server.url}`, terminal), shown);
+
+  await runInShell(`go build\n${createTopic.replace(/fleet .*/, "growing")}`, terminal);
+  await cluster.whenSettled();
+  const admin = createAdmin(log);
+  const program = startInShell(`./fleet growing ${server.url} 2>&1`, terminal);
+  t.after(() => program.kill("SIGKILL"));
+  const ended = once(program, "close");
+  const lines: string[] = [];
+  const output = createInterface(program.stdout);
+  // The program would otherwise end before the split does.
+  output.on("line", (line) => {
+    if (SPLITS.some(({ after }) => line.startsWith(after))) program.kill("SIGSTOP");
+  });
+  for await (const line of output) {
+    lines.push(`${line}\n`);
+    const { total, killed } = SPLITS.find(({ after }) => line.startsWith(after)) ?? {};
+    if (total === undefined) continue;
+    await beginSplit(admin, "growing", total);
+    const victim = await cluster.leaderOf(killed);
+    await victim.kill();
+    await cluster.restart(victim);
+    await cluster.whenSettled();
+    await whenSplit(admin, "growing", total);
+    program.kill("SIGCONT");
+  }
+  assert.deepEqual([lines.join(""), (await ended)[0]], [shown, 0]);
 });

@@ -5,22 +5,26 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
-import { connect, LogError } from "proglog";
+import { connect, type Log, LogError } from "proglog";
+import { createAdmin } from "proglog/admin";
 import { openLedger } from "../../../examples/ledger/ledger.ts";
 import { ReadModel } from "../../../examples/ledger/read-model.ts";
 import { type Position, Refusal } from "../../../examples/ledger/store.ts";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import { makeDirectory, removeDirectory } from "../../support/child-process/server.ts";
 import { makeRandom } from "../../support/prng.ts";
+import { beginSplit, whenSplit } from "../clients/support/splits.ts";
 
 // Goal: on three servers under kill -9, concurrent commands never overdraw an account, each is stored once, and the read model
 // equals the log. Method: the clients of examples/ledger move large shares of a few balances. In each round, the leader of a
-// partition is killed while commands are in flight. A round has a fixed number of commands, so a slow machine adds no work.
+// partition is killed while commands are in flight, just after the events and the snapshots have begun to split. A round has a
+// fixed number of commands, so a slow machine adds no work.
 
-const PARTITIONS = 2;
+/** At the start, and after each round. */
+const PARTITIONS = [1, 2, 8];
 const ACCOUNTS = ["c1/a", "c1/b", "c1/c", "c1/d"];
+const SPLIT_TOPICS = ["events", "snapshots"];
 const CLIENTS = 4;
-const ROUNDS = 2;
 /** Of each client in each round. */
 const COMMANDS = 12;
 const NEVER = new AbortController().signal;
@@ -38,7 +42,7 @@ test("concurrent commands never overdraw an account under kill -9, and the read 
     removeDirectory(dir);
   });
   const ledgers = [];
-  for (const log of logs) ledgers.push(await openLedger(log, PARTITIONS));
+  for (const log of logs) ledgers.push(await openLedger(log, PARTITIONS[0]));
   const [first] = ledgers;
   assert.ok(first);
   model = new ReadModel(first.events, join(dir, "model"));
@@ -61,6 +65,8 @@ test("concurrent commands never overdraw an account under kill -9, and the read 
     }
   }
 
+  const admin = createAdmin(logs[0] as Log);
+
   await send("register", (id) => first.register(id, "c1", "Ann"));
   for (const [at, key] of ACCOUNTS.entries()) {
     await send(`open-${at}`, (id) => first.open(id, "c1", key.slice(3)));
@@ -70,8 +76,8 @@ test("concurrent commands never overdraw an account under kill -9, and the read 
   }
   await cluster.whenSettled();
 
-  for (let round = 0; round < ROUNDS; round += 1) {
-    const victim = await cluster.leaderOf(`events~${round % PARTITIONS}`);
+  for (const [round, total] of PARTITIONS.slice(1).entries()) {
+    const victim = await cluster.leaderOf(round === 0 ? "events" : `events~${round}`);
     let [started, killed] = [0, Promise.resolve(0)];
     const clients = ledgers.map(async (ledger, client) => {
       const random = makeRandom(1 + round * CLIENTS + client);
@@ -80,7 +86,10 @@ test("concurrent commands never overdraw an account under kill -9, and the read 
         const [at, amount] = [below(ACCOUNTS.length), 40 + below(20)];
         const [from = "", to = ""] = [at, at + 1].map((one) => ACCOUNTS[one % ACCOUNTS.length]);
         started += 1;
-        if (started === COMMANDS) killed = victim.kill();
+        if (started === COMMANDS) {
+          await Promise.all(SPLIT_TOPICS.map((topic) => beginSplit(admin, topic, total)));
+          killed = victim.kill();
+        }
         await send(`${round}-${client}-${n}`, (id) => {
           if (n % 4 === 0) return ledger.withdraw(id, from, amount);
           if (n % 4 === 3) return ledger.deposit(id, from, 20);
@@ -92,6 +101,7 @@ test("concurrent commands never overdraw an account under kill -9, and the read 
     await killed;
     await cluster.restart(victim);
     await cluster.whenSettled();
+    for (const topic of SPLIT_TOPICS) await whenSplit(admin, topic, total);
   }
 
   const balances = new Map(ACCOUNTS.map((key) => [key, 0]));
@@ -108,9 +118,18 @@ test("concurrent commands never overdraw an account under kill -9, and the read 
     assert.ok(balance >= 0, `Command ${id} has overdrawn ${account}`);
     balances.set(account, balance);
   }
-  const asSets = (commands: Map<string, Position[]>) =>
-    new Map([...commands].map(([id, positions]) => [id, new Set(positions)]));
-  assert.deepEqual(asSets(stored), asSets(accepted));
+  assert.deepEqual(new Set(stored.keys()), new Set(accepted.keys()));
+  for (const [id, positions] of accepted) {
+    const events = stored.get(id) ?? [];
+    assert.equal(events.length, positions.length, id);
+    // An event keeps its offset, but may have moved to a descendant of its partition.
+    for (const { partition = 0, offset } of positions) {
+      const isSame = (one: Position) =>
+        one.offset === offset &&
+        PARTITIONS.some((count) => (one.partition ?? 0) % count === partition);
+      assert.ok(events.some(isSame), `Command ${id} has no event at ${partition}-${offset}`);
+    }
+  }
   assert.deepEqual(
     await model.query("SELECT key, balance FROM accounts ORDER BY key", all, NEVER),
     [...balances].map(([key, balance]) => ({ key, balance })),
