@@ -170,7 +170,8 @@ test("a delivery is committed after its topic has grown, but not in a new topic 
   const admin = createAdmin(log);
   const output = await log.createTopic("results");
   const runOnce = async (name: string, meanwhile: (transaction: Transaction) => Promise<void>) => {
-    const topic = await log.createQueue(name, "g");
+    const topic = await log.createTopic(name);
+    await admin.createGroup(name, "g", { order: "none" });
     await topic.append("input");
     const stop = new AbortController();
     const handle: TransactionHandler = (_, { transaction }) => {

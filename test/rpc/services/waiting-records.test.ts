@@ -5,6 +5,7 @@ import { type TestContext, test } from "node:test";
 import { createClient } from "@connectrpc/connect";
 import { encodeText } from "../../../src/base/bytes.ts";
 import {
+  GroupOrder,
   GroupService,
   JobState,
   Outcome,
@@ -99,7 +100,7 @@ test("a job keeps its address when its topic grows, and the counts cover all par
   const { log, groups, topics } = await begin(t);
   const names = { topic: "jobs", group: "g" };
   await topics.createTopic({ topic: "jobs" });
-  await groups.createGroup(names);
+  await groups.createGroup({ ...names, settings: { order: GroupOrder.NONE } });
   const records = ["a", "b"].map((value) => ({ value: encodeText(value) }));
   const { appendTimeUnixUs } = await log.produce({ topic: "jobs", records });
   const address = { ...names, offset: 1n, appendTimeUnixUs };

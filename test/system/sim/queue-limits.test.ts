@@ -114,7 +114,7 @@ test("limits are divided again when partitions are added, and never leave one wi
   simulated(2, 3, async (world) => {
     const { admin, log } = world;
     await log.createTopic("jobs");
-    await admin.createGroup("jobs", "g", { maxConcurrency: 4, maxRate: 8 });
+    await admin.createGroup("jobs", "g", { maxConcurrency: 4, maxRate: 8, order: "none" });
     await fill(world, ["jobs"], 90);
     const workers = new Workers(world);
     workers.jobMs = 600;

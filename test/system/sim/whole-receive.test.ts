@@ -52,7 +52,7 @@ for (const [way, hasSequence] of [
       const { admin, rpc } = world;
       const names = { ...MEMBER, topic: "jobs" };
       await admin.createTopic("jobs");
-      await admin.createGroup("jobs", "g");
+      await admin.createGroup("jobs", "g", { order: "none" });
       const grants = [{ actions: ["work"], topic: "jobs", group: "g" }] as const;
       const server = clientsOf(world, (await admin.createToken("worker", { grants })).secret);
       const produce = (topic: string) => rpc.log.produce({ topic, records: [{}, {}] });

@@ -13,7 +13,7 @@ export const GROWTH: readonly Scenario[] = [1, 2].map((partitions) => ({
   name: `readers, cursors, appenders and workers continue when a topic grows from ${partitions} to 5 partitions`,
   topic: { partitions, partitioning: "client" },
   // A lost settlement would keep the group from finishing.
-  group: { lease: "1h" },
+  group: { lease: "1h", order: "none" },
   steps: [
     { op: "appendAll", records: BEFORE, partition: 0 },
     { op: "read", as: "saved", byKey: BEFORE },

@@ -350,7 +350,7 @@ export const TRANSACTIONS: readonly Scenario[] = [
   {
     name: "transactions: a shutdown discards the outputs of its handler, and a growth does not",
     output: {},
-    group: UNTIMED,
+    group: { ...UNTIMED, order: "none" },
     steps: [
       { given: keyed("a1") },
       { op: "work", shutdownMs: 1, start: "old" },

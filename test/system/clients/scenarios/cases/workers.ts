@@ -343,7 +343,7 @@ export const WORKERS: readonly Scenario[] = [
   },
   {
     name: "an idempotency key survives the growth of its topic, and a restore after that",
-    group: {},
+    group: { order: "none" },
     steps: [
       { given: plain("job") },
       ...firstDelivery("original", { as: "first" }),

@@ -58,7 +58,7 @@ function growingTopic(world: ActorContext, firstCount: number): Actor {
     count += 1;
     await insist("update", () => admin.updateTopic(name, { maxRecordBytes: 1_024 * count }));
     await insist("add a group to", () =>
-      admin.createGroup(name, `g${count}`, { ifExists: "keep" }),
+      admin.createGroup(name, `g${count}`, { ifExists: "keep", order: "none" }),
     );
     await insist("grow", () => admin.addPartitions(name, count, { partitioning: "client" }));
     world.count("topic grown");
@@ -81,7 +81,7 @@ function growingTopic(world: ActorContext, firstCount: number): Actor {
         admin.createTopic(name, { partitions: count, partitioning: "client", ifExists: "keep" }),
       );
       await insist("add a group to", () =>
-        admin.createGroup(name, "workers", { ifExists: "keep", maxAttempts: 100 }),
+        admin.createGroup(name, "workers", { ifExists: "keep", maxAttempts: 100, order: "none" }),
       );
       world.spawn(follow());
       world.spawn(
