@@ -237,6 +237,27 @@ test("short calls continue with their token, also after the topic has grown", ()
     await failsWith(log.deleteKeys({ ...ANN, resumeToken }), "TOPIC_REPLACED");
   }));
 
+test("a deletion that a split interrupts continues with its token, and counts each key once", () =>
+  simulated(
+    5,
+    1,
+    async (world) => {
+      const { log, topics } = world.rpc;
+      await topics.createTopic(TOPIC);
+      const records = Array.from({ length: 6_000 }, (_, at) => ({ key: Buffer.from(`ann/${at}`) }));
+      await log.produce({ ...TOPIC, records });
+      const deleting = (await limitedCaller(world)).deleteKeys(ANN).then(succeeded, failureOf);
+      await world.sleep(500);
+      await topics.addPartitions({ ...TOPIC, partitions: 2 });
+      const { metadata, reason } = await deleting;
+      assert.equal(reason, "DELETION_PENDING");
+      const resumeToken = metadata["resumeToken"] ?? "";
+      assert.equal((await counts(world, { ...ANN, resumeToken })).keys, records.length);
+      assert.deepEqual((await log.listKeys(TOPIC)).records, []);
+    },
+    1,
+  ));
+
 test("an unavailable partition fails the call, which reports the keys of the others", () =>
   simulated(6, 1, async (world) => {
     const all = Array.from({ length: COUNT }, (_, partition) => keysIn(partition));

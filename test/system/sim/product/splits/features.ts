@@ -1,10 +1,12 @@
 import type { Feature } from "../actor-context.ts";
 import { FAULTS } from "../actors/faults.ts";
 import { LEADERSHIP } from "../actors/leadership.ts";
+import { SPLIT_GENERATED_CLIENT } from "./generated-client.ts";
 import { SPLIT_JOBS } from "./jobs.ts";
 import { SPLIT_LIBRARY } from "./library.ts";
 import { SPLIT_RESTORES } from "./restores.ts";
 import { SPLITTER } from "./splitter.ts";
+import { SPLIT_STREAMS } from "./streams.ts";
 
 /** The features of a run in which topics are split. They prepare and finish in this order. */
 export const SPLIT_FEATURES: readonly Feature[] = [
@@ -14,4 +16,6 @@ export const SPLIT_FEATURES: readonly Feature[] = [
   SPLIT_LIBRARY,
   SPLIT_JOBS,
   SPLIT_RESTORES,
+  SPLIT_GENERATED_CLIENT,
+  SPLIT_STREAMS,
 ];
