@@ -103,8 +103,8 @@ const TABLE = {
   },
   PARTITION_REQUIRED: {
     code: "failed_precondition",
-    when: "The topic is partitioned, and the request applies to one partition but does not select one. If the metadata has `grownFrom`, the request has the ID that the topic had before partitions were added. If it has `mayHaveGroups`, the topic has a consumer group with a limit, so spread even a few records without a key over the partitions.",
-    fix: "Name a partition in place of the topic, such as `events~3`, or read with a `cursor` instead of offsets. After a growth, keep your offsets, use the new `topicId`, and read the new partitions from their start.",
+    when: "The topic is partitioned, and the request applies to one partition but does not select one. If the metadata has `grownFrom`, the request has the ID that the topic had before partitions were added. After a split, a read has `splitFrom` instead. If it has `mayHaveGroups`, the topic has a consumer group with a limit, so spread even a few records without a key over the partitions.",
+    fix: "Name a partition in place of the topic, such as `events~3`, or read with a `cursor` instead of offsets. After a growth, keep your offsets, use the new `topicId`, and read the new partitions from their start. After a split from N partitions, read partition P from the offset of partition P modulo N.",
     metadata: ["topic", "topicId", "partitionCount", "partitioning"],
   },
   KEYS_SPAN_PARTITIONS: {
@@ -115,7 +115,7 @@ const TABLE = {
   },
   WRONG_PARTITION: {
     code: "invalid_argument",
-    when: "The topic is partitioned by key, and the request uses a key in a partition that the key does not belong to. Or a transaction appends a key to another partition than the one in which it has read the key.",
+    when: "The topic is partitioned by key, and the request uses a key in a partition that the key does not belong to. Or a transaction appends a key to another partition than the one in which it has read the key. Or a topic that is partitioned by client has grown, and a look-up or a condition names a partition that lacks the key's latest record.",
     fix: "Name only the topic, and let the server select the partition. In a client that selects partitions, use the murmur2 partitioner of Kafka's Java client. To let clients choose freely, create the topic with `--partitioning client`.",
     metadata: ["topic", "key", "partition", "expectedPartition", "partitionCount"],
   },
