@@ -52,7 +52,8 @@ type keyReader interface {
 type serverReader struct{}
 
 func (serverReader) states(ctx context.Context, topic *Topic, keys [][]byte) (states []keyState, _ *Error) {
-	found, err := topic.lookUp(ctx, keys, false)
+	// The commit checks whether another partition has the key.
+	found, err := topic.lookUp(ctx, keys, topic.partition != anyPartition)
 	for _, s := range found.snapshots {
 		for _, at := range s.numbers {
 			state := s.keyState

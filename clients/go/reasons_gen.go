@@ -38,13 +38,13 @@ const ReasonTopicNotFound Reason = "TOPIC_NOT_FOUND"
 // ReasonTopicReplaced: The topic's ID does not match the `topic_id` in the request, for example because the topic was deleted and created again.
 const ReasonTopicReplaced Reason = "TOPIC_REPLACED"
 
-// ReasonPartitionRequired: The topic is partitioned, and the request applies to one partition but does not select one. If the metadata has `grownFrom`, the request has the ID that the topic had before partitions were added. If it has `mayHaveGroups`, the topic has a consumer group with a limit, so spread even a few records without a key over the partitions.
+// ReasonPartitionRequired: The topic is partitioned, and the request applies to one partition but does not select one. If the metadata has `grownFrom`, the request has the ID that the topic had before partitions were added. After a split, a read has `splitFrom` instead. If it has `mayHaveGroups`, the topic has a consumer group with a limit, so spread even a few records without a key over the partitions.
 const ReasonPartitionRequired Reason = "PARTITION_REQUIRED"
 
 // ReasonKeysSpanPartitions: The keys or record IDs of a request that applies to one partition, such as one with `unchanged_keys`, belong to different partitions. It is also reported if an expected key is live in several partitions.
 const ReasonKeysSpanPartitions Reason = "KEYS_SPAN_PARTITIONS"
 
-// ReasonWrongPartition: The topic is partitioned by key, and the request uses a key in a partition that the key does not belong to. Or a transaction appends a key to another partition than the one in which it has read the key.
+// ReasonWrongPartition: The topic is partitioned by key, and the request uses a key in a partition that the key does not belong to. Or a transaction appends a key to another partition than the one in which it has read the key. Or a topic that is partitioned by client has grown, and a look-up or a condition names a partition that lacks the key's latest record.
 const ReasonWrongPartition Reason = "WRONG_PARTITION"
 
 // ReasonTopicExists: A topic with this name already exists. Retrying a call that succeeded also returns this error.

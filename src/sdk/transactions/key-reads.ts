@@ -32,7 +32,9 @@ export interface KeyState extends Condition {
  * only the one with the newest record has `last`.
  */
 export async function readStates(source: Source, keys: readonly Uint8Array[]): Promise<KeyState[]> {
-  const found = await readLatest(source.log, source, keys);
+  // The commit checks whether another partition has the key.
+  const lookUp = { ...source, ...(namesPartition(source) && { onePartition: true as const }) };
+  const found = await readLatest(source.log, lookUp, keys);
   return found.flatMap(({ record, snapshots }, at) =>
     snapshots.map(({ partition, topicId, readOffset }) => ({
       name: nameOf(source, partition),

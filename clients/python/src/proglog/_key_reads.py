@@ -49,7 +49,8 @@ class ServerReads:
 
         Only the one with the key's latest record then has a last record.
         """
-        found = await source.reader.look_up(keys, source.partition)
+        # The commit checks whether another partition has the key.
+        found = await source.reader.look_up(keys, source.partition, source.partition is not None)
         is_spread = len({one.partition for one in found.snapshots}) > 1
         states = []
         for partition, topic_id, offset, numbers in found.snapshots:
