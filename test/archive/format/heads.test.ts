@@ -10,7 +10,7 @@ const headsIn = (store: ArchiveStore) => new Heads<{ timeUs?: number }>(store, "
 
 test("a head of a newer format is refused, and is not passed over as damaged", async () => {
   const store = new MemoryStore();
-  await headsIn(store).commit({}, 8);
+  await headsIn(store).commit({}, SPLIT_FORMAT + 1);
   await assert.rejects(headsIn(store).refreshWhole(), { reason: "DATA_DIR_INVALID" });
 });
 
