@@ -150,8 +150,7 @@ export class KafkaConnection implements Session {
   /** Makes the client read the metadata again. A share session would lose its records, and its group assigns new partitions itself. */
   finishIfSplit(): void {
     const { kafka } = this.#host.service;
-    if (this.shares === undefined && this.layouts.hasSplitTopic((id) => kafka.findTopic(id)))
-      this.finish();
+    if (this.shares === undefined && this.layouts.hasSplitTopic(kafka)) this.finish();
   }
 
   logDelay(error: ProglogError): void {

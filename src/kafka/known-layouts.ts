@@ -4,7 +4,7 @@
  * when they lose a connection, and all do after NOT_LEADER_OR_FOLLOWER.
  */
 import { hasSplit } from "../base/generations.ts";
-import type { KafkaTopic } from "../cluster/kafka/kafka-cluster.ts";
+import type { KafkaDirectory } from "../service/kafka/directory.ts";
 
 /** How often the connections are checked for topics that have split. */
 export const LAYOUT_CHECK_MS = 500;
@@ -29,9 +29,9 @@ export class KnownLayouts {
       this.#counts.set(topicId, partitionCount);
   }
 
-  hasSplitTopic(findTopic: (id: number) => KafkaTopic | undefined): boolean {
+  hasSplitTopic(directory: KafkaDirectory): boolean {
     return [...this.#counts].some(([id, count]) => {
-      const topic = findTopic(id);
+      const topic = directory.findTopic(id);
       return topic !== undefined && topic.partitionCount > count && hasSplit(topic.generations);
     });
   }

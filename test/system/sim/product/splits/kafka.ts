@@ -85,11 +85,11 @@ export const SPLIT_KAFKA = inEachSplitTopic(
       },
       async run() {
         await Promise.all([
-          world.repeat(0, 500, async () => {
+          world.repeat(200, 1_500, async () => {
             acknowledged.push(...((await send(plain, "p")) ?? []));
           }),
-          world.repeat(500, 3_000, transact),
-          world.repeat(0, 500, consume),
+          world.repeat(500, 4_000, transact),
+          world.repeat(500, 2_500, consume),
         ]);
       },
       async finish() {

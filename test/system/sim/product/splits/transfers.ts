@@ -67,8 +67,8 @@ export const SPLIT_TRANSFERS = inEachSplitTopic(
     return {
       async run() {
         await Promise.all([
-          ...Array.from({ length: CLIENT_COUNT }, () => world.repeat(0, 600, transferOnce)),
-          world.repeat(1_000, 5_000, async () => void (await world.attempt(compareBalances))),
+          ...Array.from({ length: CLIENT_COUNT }, () => world.repeat(300, 2_500, transferOnce)),
+          world.repeat(2_000, 8_000, async () => void (await world.attempt(compareBalances))),
         ]);
       },
       async finish() {
