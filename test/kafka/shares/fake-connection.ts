@@ -4,6 +4,7 @@ import { uuidOf } from "../../../src/kafka/addressing.ts";
 import type { KafkaCall } from "../../../src/kafka/call.ts";
 import { errorFields } from "../../../src/kafka/errors.ts";
 import type { ShareAcknowledgeRequest } from "../../../src/kafka/gen/messages.ts";
+import { KnownLayouts } from "../../../src/kafka/known-layouts.ts";
 import { ShareRequest } from "../../../src/kafka/shares/share-request.ts";
 import {
   ACKNOWLEDGE,
@@ -53,7 +54,7 @@ export class FakeConnection {
     version: 2,
     access: {},
     server: { clock: this.clock, draining: new AbortController().signal },
-    session: { socket: {}, logDelay() {} },
+    session: { socket: {}, layouts: new KnownLayouts(), logDelay() {} },
     service: {
       clusterId: "c",
       kafka: {

@@ -3,10 +3,12 @@ import { FAULTS } from "../actors/faults.ts";
 import { LEADERSHIP } from "../actors/leadership.ts";
 import { SPLIT_GENERATED_CLIENT } from "./generated-client.ts";
 import { SPLIT_JOBS } from "./jobs.ts";
+import { SPLIT_KAFKA } from "./kafka.ts";
 import { SPLIT_LIBRARY } from "./library.ts";
 import { SPLIT_RESTORES } from "./restores.ts";
 import { SPLITTER } from "./splitter.ts";
 import { SPLIT_STREAMS } from "./streams.ts";
+import { SPLIT_TRANSFERS } from "./transfers.ts";
 
 /** The features of a run in which topics are split. They prepare and finish in this order. */
 export const SPLIT_FEATURES: readonly Feature[] = [
@@ -14,6 +16,8 @@ export const SPLIT_FEATURES: readonly Feature[] = [
   LEADERSHIP,
   SPLITTER,
   SPLIT_LIBRARY,
+  SPLIT_TRANSFERS,
+  SPLIT_KAFKA,
   SPLIT_JOBS,
   SPLIT_RESTORES,
   SPLIT_GENERATED_CLIENT,
