@@ -39,10 +39,14 @@ test("Kafka's topic settings", async (t) => {
   };
   const settingsOf = async (topic: string) => {
     const { body } = await call("TopicService/GetTopic", { topic });
-    return (body["topic"] as { settings?: { compression?: boolean } }).settings ?? {};
+    return (
+      (body["topic"] as { settings?: { compression?: boolean; partitioning?: string } }).settings ??
+      {}
+    );
   };
   const nativeOf = async (topic: string) => {
-    const { compression: _, ...others } = await settingsOf(topic);
+    const { compression: _, partitioning, ...others } = await settingsOf(topic);
+    assert.equal(partitioning, "PARTITIONING_CLIENT");
     return others;
   };
   const OFF = { retentionAge: "0s", retentionBytes: "0" };

@@ -32,7 +32,7 @@ test("every budget grows with the limit, from its smallest size to its default",
   for (const [name, bytes] of Object.entries(sizesAt(64 * GIB)))
     assert.equal(
       bytes / full[name as keyof typeof full],
-      /^(kafkaGroup|clientState|call|deadLetter|ceiling)Bytes/.test(name) ? 32 : 1,
+      /^(kafkaGroup|clientState|call|deadLetter|replica|ceiling)Bytes/.test(name) ? 32 : 1,
       name,
     );
   assert.deepEqual(sizesAt(64 * MIB), smallest);

@@ -45,6 +45,8 @@ export const TASKS_WITHOUT_ROW: Readonly<Record<string, readonly string[]>> = {
       "forget missing Kafka topics",
       "check for leaders",
       "create the cluster",
+      "split partitions",
+      "finish splits",
       "change the members of Raft groups",
       "place replicas",
       "announce replication factors",
