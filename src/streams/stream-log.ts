@@ -2,7 +2,6 @@ import { EMPTY_BYTES, encodeText } from "../base/bytes.ts";
 import { KEEPS_NOTHING } from "../base/cursor.ts";
 import { elementAt, hasReason } from "../base/errors.ts";
 import { partitionOfId } from "../base/partitions.ts";
-import type { Ancestry } from "../cluster/cluster-view.ts";
 import type { TopicResource } from "../service/access/rules.ts";
 import { asksForDelay, useOfKeys } from "../service/access/topic-use.ts";
 import type { RequestContext } from "../service/context.ts";
@@ -331,7 +330,7 @@ export class StreamLog {
 /** A state was copied unless it names the partition or an ancestor. One that names none was copied if it is older than those. */
 function stateIn(
   topicId: number,
-  { ids, createTimeUs }: Ancestry,
+  { ids, createTimeUs }: Awaited<ReturnType<Service["ancestryOf"]>>,
   { offset, timeUs, value }: StreamRecord & { readonly timeUs: number },
 ): StreamState | undefined {
   const state = decodeState(value, offset);
