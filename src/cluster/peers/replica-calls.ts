@@ -5,7 +5,6 @@ import { PASSED_LOG, TOUCHED_KEYS } from "../../topics/expiry/host.ts";
 import { OFFSETS } from "../../topics/groups/commands.ts";
 import { JOB_OUTCOME } from "../../topics/groups/handover.ts";
 import { FINGERPRINT } from "../../topics/state/fingerprints.ts";
-import { LINEAGE } from "../../topics/state/splits.ts";
 import { ERASED_TOMBSTONES } from "../../topics/state/tombstone-removal.ts";
 import type { PeerCalls } from "./peers.ts";
 import { joinTag, PeerProtocol, type RequestIn, type ResponseIn } from "./protocol.ts";
@@ -90,7 +89,7 @@ const REPLICA_CALLS = {
     request: struct({ partitionId: INTEGER, touched: TOUCHED_KEYS }),
     response: optional(PASSED_LOG),
   },
-  /** See `outcomesOf`. This call and the next two exist from feature level 26 on. */
+  /** See `outcomesOf`. This call and the next exist from feature level 26 on. */
   jobOutcomes: {
     tag: 75,
     request: struct({ ...SPLIT_PARTITION, group: TEXT, offsets: OFFSETS }),
@@ -98,7 +97,6 @@ const REPLICA_CALLS = {
   },
   /** Whether a child still waits for such outcomes. */
   hasFrozenJobs: { tag: 76, request: struct(SPLIT_PARTITION), response: optional(FLAG) },
-  lineage: { tag: 77, request: struct(SPLIT_PARTITION), response: optional(LINEAGE) },
 };
 
 export type ReplicaCalls = typeof REPLICA_CALLS;

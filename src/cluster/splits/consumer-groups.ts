@@ -18,10 +18,10 @@ import type { LocalReplica } from "../replicas/reconciler.ts";
 /** The outcomes of one response and one command. Each may have a reason of 1,000 bytes. */
 const OUTCOMES_MAX = 256;
 
-type Kind = "jobOutcomes" | "hasFrozenJobs" | "lineage";
+type Kind = "jobOutcomes" | "hasFrozenJobs";
 
 export function splitGroupHandlers({ replicas }: LocalNode): Pick<ReplicaHandlers, Kind> {
-  const stateOf = ({ partitionId, partitionCount }: RequestIn<ReplicaCalls, "lineage">) => {
+  const stateOf = ({ partitionId, partitionCount }: RequestIn<ReplicaCalls, Kind>) => {
     const state = replicas.get(partitionId)?.machine.state;
     return splitCountOf(state?.lineage) >= partitionCount && !state?.isRestoring
       ? state
@@ -38,7 +38,6 @@ export function splitGroupHandlers({ replicas }: LocalNode): Pick<ReplicaHandler
       const groups = stateOf(request)?.groups;
       return groups && [...groups.all()].some(({ state }) => state.handover?.isFrozen);
     },
-    lineage: (request) => stateOf(request)?.lineage,
   };
 }
 
