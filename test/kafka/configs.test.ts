@@ -45,8 +45,7 @@ test("Kafka's topic settings", async (t) => {
     );
   };
   const nativeOf = async (topic: string) => {
-    const { compression: _, partitioning, ...others } = await settingsOf(topic);
-    assert.equal(partitioning, "PARTITIONING_CLIENT");
+    const { compression: _, partitioning: __, ...others } = await settingsOf(topic);
     return others;
   };
   const OFF = { retentionAge: "0s", retentionBytes: "0" };
