@@ -10,6 +10,7 @@ import { applyRest } from "../../../src/cluster/replicas/apply-rest.ts";
 import { RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
 import { hasHardLinks } from "../../../src/storage/seed.ts";
 import type { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
+import { PartitionState } from "../../../src/topics/state/partition-state.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { type Server, Several } from "../../support/simulated/cluster.ts";
 import { textOf } from "../../support/simulated/node.ts";
@@ -274,6 +275,20 @@ test("a split that is applied without being committed leaves no seed", async () 
   await cluster.clock.advance(50);
   assert.equal(machine.state.settings.partitions, 2);
   assert.deepEqual(await seedsOf(server), []);
+});
+
+test("a new child has the same state as after a restart", async () => {
+  const cluster = await withTopic(1);
+  const { machine, raft } = cluster.node("a").work.replicas.find("t");
+  // The table of the consumer groups keeps a flag, although the child does not encode it.
+  const command = { kind: "tick", hasQueueRules: true } as const;
+  await cluster.run(raft.propose({ kind: "group", command }, { bytes: 100 }));
+  assert.ok(machine.state.groups.counters.hasQueueRules);
+  await cluster.run(split(cluster.node("a"), 2));
+  await cluster.until(() => replicaOf(cluster.server("a"), 1) !== undefined);
+  const { state } = replicaOf(cluster.server("a"), 1)?.machine ?? assert.fail();
+  const restarted = PartitionState.decode(state.encode());
+  assert.equal(state.groups.counters.hasQueueRules, restarted.groups.counters.hasQueueRules);
 });
 
 test("without hard links, a split copies the files", async () => {
