@@ -50,15 +50,32 @@ export function recordCountOf({ firstOffset, nextOffset, openTransactions }: Top
   return nextOffset - firstOffset + (openTransactions?.heldBackRecords ?? 0n);
 }
 
-/** Whether compaction or erasure may have left offsets without a record, so that a range of offsets is only an upper bound. */
+/**
+ * What a partition adds to the records of its topic. An offset that it has inherited counts only if its parent has trimmed that.
+ * @param all the statuses of the topic's partitions, by number
+ */
+export function ownCountOf(status: TopicStatus, all: readonly (TopicStatus | undefined)[]): bigint {
+  const { parent, inheritedEndOffset = 0n } = status.dividedOffsets ?? {};
+  const ofParent = parent === undefined || all.length === 1 ? undefined : all[parent];
+  const sharedFrom = Math.max(
+    Number(status.firstOffset),
+    Number(ofParent?.firstOffset ?? inheritedEndOffset),
+  );
+  return recordCountOf(status) - BigInt(Math.max(0, Number(inheritedEndOffset) - sharedFrom));
+}
+
+/** Whether compaction, erasure or a split may have left offsets without a record, so that a range of offsets is only an upper bound. */
 export function mayHaveGaps(found: GetTopicResponse | undefined): boolean {
   if (found === undefined || found.topic?.settings?.eraseDeletedKeys !== undefined) return true;
-  return statusesIn(found).some((one) => one === undefined || one.compaction || one.keyErasure);
+  return statusesIn(found).some(
+    (one) => one === undefined || one.compaction || one.keyErasure || one.dividedOffsets,
+  );
 }
 
 /** All records of a topic. */
 export function countAll(found: GetTopicResponse): RecordCount {
-  const count = sumOf(statusesIn(found).map((status) => status && recordCountOf(status)));
+  const all = statusesIn(found);
+  const count = sumOf(all.map((status) => status && ownCountOf(status, all)));
   return { count, isUpperBound: mayHaveGaps(found) };
 }
 

@@ -1,5 +1,5 @@
 import type { Client } from "@connectrpc/connect";
-import { recordCountOf } from "../client-core/removals.ts";
+import { ownCountOf } from "../client-core/removals.ts";
 import {
   type GetTopicResponse,
   Partitioning,
@@ -75,10 +75,11 @@ export function totalsOf({ status, partitions }: GetTopicResponse): Totals | und
   const known = status === undefined ? partitions.flatMap((one) => one.status ?? []) : [status];
   if (known.length === 0) return undefined;
   const sum = (of: (one: TopicStatus) => bigint) => known.reduce((all, one) => all + of(one), 0n);
+  const all = partitions.map((one) => one.status);
   const times = known.flatMap((one) => one.lastAppendTimeUnixUs ?? []);
   const unknown = partitions.flatMap((one) => (one.status === undefined ? one.partition : []));
   return {
-    records: sum(recordCountOf),
+    records: sum((one) => ownCountOf(one, all)),
     hasGaps: known.some(hasGaps),
     diskBytes: sum((one) => one.diskBytes),
     lastAppendUs: times.length === 0 ? undefined : times.reduce(maxBigInt),
@@ -87,8 +88,9 @@ export function totalsOf({ status, partitions }: GetTopicResponse): Totals | und
   };
 }
 
-/** A status counts offsets, of which not all have a record after a compaction or an erasure. */
-export function hasGaps({ compaction, keyErasure }: TopicStatus): boolean {
+/** A status counts offsets, of which not all have a record after a compaction, an erasure or a split. */
+export function hasGaps({ compaction, dividedOffsets, keyErasure }: TopicStatus): boolean {
+  if (dividedOffsets !== undefined) return true;
   const { erasedOffset = 0n, waitingTombstones } = keyErasure ?? { waitingTombstones: 0 };
   return Boolean(compaction?.cleanOffset) || erasedOffset > 0n || waitingTombstones !== 0;
 }

@@ -12,7 +12,7 @@ import { parsePartitionName, partitionName } from "../../base/partitions.ts";
 import { describeSplit } from "../../base/split-status.ts";
 import { printSize } from "../../base/units.ts";
 import type { Failure } from "../../client-core/failure.ts";
-import { countAll, printRecordCount, recordCountOf } from "../../client-core/removals.ts";
+import { countAll, ownCountOf, printRecordCount } from "../../client-core/removals.ts";
 import { type Replica, ReplicaSchema } from "../../gen/proglog/v1/cluster_service_pb.ts";
 import { type Group, GroupSchema } from "../../gen/proglog/v1/group_service_pb.ts";
 import { ReadConsistency } from "../../gen/proglog/v1/record_pb.ts";
@@ -336,7 +336,7 @@ async function sizedTable(
     const status = statuses.get(name);
     return [
       name,
-      status && sumOf(status, recordCountOf),
+      status && sumOf(status, (one) => ownCountOf(one, status)),
       status && printSizeRoughly(Number(sumOf(status, ({ diskBytes }) => diskBytes))),
       createTime && printRoughly(Date.now() - timestampMs(createTime)),
       ...last.cellsOf(topic),
@@ -397,7 +397,7 @@ function describeTotals(
     deletionMarks: total("deletionMarks"),
   };
   return [
-    ["records", sumOf(statuses, recordCountOf)],
+    ["records", sumOf(statuses, (one) => ownCountOf(one, statuses))],
     ["disk bytes", approximateSize(Number(sumOf(statuses, ({ diskBytes }) => diskBytes)))],
     ["last append", lastUs < 0 ? "never" : printTime(lastUs)],
     ...describeTransactions(statuses),

@@ -23,6 +23,7 @@ import {
   UPDATE_TOPIC,
 } from "../../service/topics.ts";
 import type { DeduplicationStatus } from "../../topics/records/appends.ts";
+import { type Lineage, splitOffsetOf } from "../../topics/state/splits.ts";
 import type { TopicInfo } from "../../topics/topics.ts";
 import {
   pageOf,
@@ -79,6 +80,7 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
           compaction,
           keyErasure,
           split,
+          lineage,
           deduplication,
           hasArchivedName,
           archive,
@@ -102,6 +104,10 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
               ...(leader !== undefined && { leader }),
               ...(deduplication && { deduplication: toDeduplicationMessage(deduplication) }),
               ...(keyErasure && { keyErasure: toKeyErasureMessage(keyErasure) }),
+              ...(lineage &&
+                firstOffset < splitOffsetOf(lineage) && {
+                  dividedOffsets: toDividedMessage(lineage),
+                }),
               ...(split && { split: toSplitMessage(split) }),
               ...(compaction !== undefined && {
                 compaction: {
@@ -235,6 +241,20 @@ function toSplitMessage({ awaitedCount, isPruning, replicas }: SplitStatus) {
       serverId: nodeId,
       ...(pendingBytes !== undefined && { pendingBytes: BigInt(pendingBytes) }),
     })),
+  };
+}
+
+function toDividedMessage(lineage: Lineage) {
+  const { partition, splits } = lineage;
+  const birth = splits.find(
+    ({ countBefore, count }) => partition >= countBefore && partition < count,
+  );
+  return {
+    endOffset: BigInt(splitOffsetOf(lineage)),
+    ...(birth && {
+      parent: partition % birth.countBefore,
+      inheritedEndOffset: BigInt(birth.offset),
+    }),
   };
 }
 

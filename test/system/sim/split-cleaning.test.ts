@@ -9,6 +9,7 @@ import { type TestContext, test } from "node:test";
 import { listKeys } from "proglog";
 import { partitionName, partitionOfKey } from "../../../src/base/partitions.ts";
 import { toPosition } from "../../../src/base/units.ts";
+import { countAll } from "../../../src/client-core/removals.ts";
 import { makeRandom } from "../../../src/testing/random.ts";
 import { isRunning } from "../../../src/testing/sim-machine.ts";
 import { Divider } from "../../../src/topics/cleanup/divider.ts";
@@ -91,6 +92,7 @@ test("foreign records are hidden at once, and then leave the segments, the key f
       await chat.split();
       const checkReads = async () => {
         assert.deepEqual(await chat.readKeys(), KEYS);
+        assert.equal(countAll(await world.rpc.topics.getTopic(TOPIC)).count, BigInt(KEYS.length));
         for (const order of ["newest", "key"] as const) {
           const listed = await collect(await listKeys(chat.topic, { keyPrefix: "user/", order }));
           assert.deepEqual(listed.map(({ key }) => Buffer.from(key).toString()).sort(), KEYS);
@@ -241,7 +243,7 @@ test("a replica that has cleaned stays clean after a power cut, and after a repa
     release();
   }));
 
-test("a split is cleaned with much less free space than the topic takes, also if it is compressed", (t) =>
+test("a split is cleaned with less free space than the topic takes, also if it is compressed", (t) =>
   simulated(
     7,
     1,
@@ -256,7 +258,8 @@ test("a split is cleaned with much less free space than the topic takes, also if
       release();
       await world.sleep(3_000);
       assert.ok(chat.replicas().every(({ machine }) => machine.divider.remainingBytes > 0));
-      machine.setRoom(450_000);
+      // A new file of the journal takes 320 KiB of this.
+      machine.setRoom(800_000);
       await chat.whenDivided();
       assert.deepEqual(await chat.readKeys(), KEYS);
     },

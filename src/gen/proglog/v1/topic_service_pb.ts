@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/topic_service.proto.
  */
 export const file_proglog_v1_topic_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch5wcm9nbG9nL3YxL3RvcGljX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEizQEKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIVCg1rYWZrYV9jb25maWdzGAYgAygJIo0JCg1Ub3BpY1NldHRpbmdzEh0KEG1heF9yZWNvcmRfYnl0ZXMYASABKA1IAIgBARIeChFtYXhfc2VnbWVudF9ieXRlcxgCIAEoDUgBiAEBEiAKE21heF9zZWdtZW50X3JlY29yZHMYAyABKA1IAogBARIwCg1yZXRlbnRpb25fYWdlGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhwKD3JldGVudGlvbl9ieXRlcxgFIAEoBEgDiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgGIAEoDUgEiAEBEiQKF2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzGA0gASgNSAWIAQESFwoKY29tcGFjdGlvbhgIIAEoCEgGiAEBEjUKEmNvbXBhY3Rpb25fbWluX2xhZxgOIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJjb21wYWN0aW9uX21heF9sYWcYDyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNQoSZGVsZXRpb25fcmV0ZW50aW9uGBAgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjcKFGRlZHVwbGljYXRpb25fd2luZG93GBEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDHN0YW1wX3dyaXRlchgSIAEoCEgHiAEBEiwKCW1heF9kZWxheRgTIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIXCgpwYXJ0aXRpb25zGBQgASgNSAiIAQESMwoMcGFydGl0aW9uaW5nGBUgASgOMhgucHJvZ2xvZy52MS5QYXJ0aXRpb25pbmdICYgBARIYCgtjb21wcmVzc2lvbhgWIAEoCEgKiAEBEhkKDHRyYW5zYWN0aW9ucxgXIAEoCEgLiAEBEjAKCWtleV9pbmRleBgYIAEoDjIYLnByb2dsb2cudjEuS2V5SW5kZXhNb2RlSAyIAQESHQoQcHJlZml4X2RlbGltaXRlchgZIAEoCUgNiAEBEh8KEmVyYXNlX2RlbGV0ZWRfa2V5cxgaIAEoCEgOiAEBEioKB2tleV90dGwYGyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb25CEwoRX21heF9yZWNvcmRfYnl0ZXNCFAoSX21heF9zZWdtZW50X2J5dGVzQhYKFF9tYXhfc2VnbWVudF9yZWNvcmRzQhIKEF9yZXRlbnRpb25fYnl0ZXNCFQoTX3JlcGxpY2F0aW9uX2ZhY3RvckIaChhfY29uZmxpY3Rfd2luZG93X3JlY29yZHNCDQoLX2NvbXBhY3Rpb25CDwoNX3N0YW1wX3dyaXRlckINCgtfcGFydGl0aW9uc0IPCg1fcGFydGl0aW9uaW5nQg4KDF9jb21wcmVzc2lvbkIPCg1fdHJhbnNhY3Rpb25zQgwKCl9rZXlfaW5kZXhCEwoRX3ByZWZpeF9kZWxpbWl0ZXJCFQoTX2VyYXNlX2RlbGV0ZWRfa2V5cyJ1Cg9QYXJ0aXRpb25TdGF0dXMSEQoJcGFydGl0aW9uGAEgASgNEicKBnN0YXR1cxgCIAEoCzIXLnByb2dsb2cudjEuVG9waWNTdGF0dXMSDQoFZXJyb3IYAyABKAkSFwoPc2V0dGluZ3NfZGlmZmVyGAQgASgIIpIECgtUb3BpY1N0YXR1cxIUCgxmaXJzdF9vZmZzZXQYASABKAQSEwoLbmV4dF9vZmZzZXQYAiABKAQSEgoKZGlza19ieXRlcxgDIAEoBBIlChhsYXN0X2FwcGVuZF90aW1lX3VuaXhfdXMYBCABKANIAIgBARImCgZsZWFkZXIYBSABKAsyFi5wcm9nbG9nLnYxLkxlYWRlckhpbnQSMAoKY29tcGFjdGlvbhgGIAEoCzIcLnByb2dsb2cudjEuQ29tcGFjdGlvblN0YXR1cxI2Cg1kZWR1cGxpY2F0aW9uGAcgASgLMh8ucHJvZ2xvZy52MS5EZWR1cGxpY2F0aW9uU3RhdHVzEhkKEWhhc19hcmNoaXZlZF9uYW1lGAggASgIEj0KFGFyY2hpdmVfdmVyaWZpY2F0aW9uGAkgASgLMh8ucHJvZ2xvZy52MS5BcmNoaXZlVmVyaWZpY2F0aW9uEjkKEW9wZW5fdHJhbnNhY3Rpb25zGAsgASgLMh4ucHJvZ2xvZy52MS5UcmFuc2FjdGlvblN1bW1hcnkSMQoLa2V5X2VyYXN1cmUYDCABKAsyHC5wcm9nbG9nLnYxLktleUVyYXN1cmVTdGF0dXMSJgoFc3BsaXQYDSABKAsyFy5wcm9nbG9nLnYxLlNwbGl0U3RhdHVzQhsKGV9sYXN0X2FwcGVuZF90aW1lX3VuaXhfdXMiZAoLU3BsaXRTdGF0dXMSDwoHcHJ1bmluZxgBIAEoCBIYChBhd2FpdGVkX291dGNvbWVzGAIgASgNEioKCHJlcGxpY2FzGAMgAygLMhgucHJvZ2xvZy52MS5TcGxpdFJlcGxpY2EiTwoMU3BsaXRSZXBsaWNhEhEKCXNlcnZlcl9pZBgBIAEoCRIaCg1wZW5kaW5nX2J5dGVzGAIgASgESACIAQFCEAoOX3BlbmRpbmdfYnl0ZXMirwIKEEtleUVyYXN1cmVTdGF0dXMSFQoNZXJhc2VkX29mZnNldBgBIAEoBBIfChJ3YWl0aW5nX3RvbWJzdG9uZXMYAiABKA1IAIgBARIvCgt3YWl0aW5nX2ZvchgDIAEoDjIaLnByb2dsb2cudjEuS2V5RXJhc3VyZVdhaXQSHQoQZHVlX3RpbWVfdW5peF91cxgEIAEoA0gBiAEBEhkKEXJld3JpdGluZ19zZXJ2ZXJzGAUgAygJEjIKD3VuZmluaXNoZWRfam9icxgGIAMoCzIZLnByb2dsb2cudjEuVW5maW5pc2hlZEpvYhIYChBrZWVwc190b21ic3RvbmVzGAcgASgIQhUKE193YWl0aW5nX3RvbWJzdG9uZXNCEwoRX2R1ZV90aW1lX3VuaXhfdXMiLgoNVW5maW5pc2hlZEpvYhINCgVncm91cBgBIAEoCRIOCgZqb2JfaWQYAiABKAkibQoSVHJhbnNhY3Rpb25TdW1tYXJ5Eg0KBWNvdW50GAEgASgNEi0KCm9sZGVzdF9hZ2UYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SGQoRaGVsZF9iYWNrX3JlY29yZHMYAyABKAQiwQEKE0FyY2hpdmVWZXJpZmljYXRpb24SDQoFa25vd24YASABKAgSIAoTdmVyaWZ5X3RpbWVfdW5peF91cxgCIAEoA0gAiAEBEhcKD2RhbWFnZWRfb2JqZWN0cxgDIAEoDRIWCg5hZmZlY3RzX2xhdGVzdBgEIAEoCBIwCg5kYW1hZ2VkX3JhbmdlcxgFIAMoCzIYLnByb2dsb2cudjEuRGFtYWdlZFJhbmdlQhYKFF92ZXJpZnlfdGltZV91bml4X3VzIjgKDERhbWFnZWRSYW5nZRIUCgxmaXJzdF9vZmZzZXQYASABKAQSEgoKZW5kX29mZnNldBgCIAEoBCJ9ChNEZWR1cGxpY2F0aW9uU3RhdHVzEgsKA2lkcxgBIAEoBBIPCgdtYXhfaWRzGAIgASgEEhMKC2V2aWN0ZWRfaWRzGAMgASgEEjMKEHNob3J0ZW5lZF93aW5kb3cYBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24ihQEKEENvbXBhY3Rpb25TdGF0dXMSFAoMY2xlYW5fb2Zmc2V0GAEgASgEEhUKDXBlbmRpbmdfYnl0ZXMYAiABKAQSFwoPcmVtb3ZlZF9yZWNvcmRzGAMgASgEEhMKC2ZyZWVkX2J5dGVzGAQgASgEEhYKDmRlbGV0aW9uX21hcmtzGAUgASgEImcKEkNyZWF0ZVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIrCghzZXR0aW5ncxgCIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIVCg1rYWZrYV9jb25maWdzGAMgAygJIjcKE0NyZWF0ZVRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljInIKD0dldFRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIwCgtjb25zaXN0ZW5jeRgCIAEoDjIbLnByb2dsb2cudjEuUmVhZENvbnNpc3RlbmN5Eh4KEmluY2x1ZGVfcGFydGl0aW9ucxgDIAEoCEICGAEijgEKEEdldFRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljEicKBnN0YXR1cxgCIAEoCzIXLnByb2dsb2cudjEuVG9waWNTdGF0dXMSLwoKcGFydGl0aW9ucxgDIAMoCzIbLnByb2dsb2cudjEuUGFydGl0aW9uU3RhdHVzIk8KEUxpc3RUb3BpY3NSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEhMKC25hbWVfcHJlZml4GAMgASgJIlAKEkxpc3RUb3BpY3NSZXNwb25zZRIhCgZ0b3BpY3MYASADKAsyES5wcm9nbG9nLnYxLlRvcGljEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSKYAQoSVXBkYXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEisKCHNldHRpbmdzGAIgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEi8KC3VwZGF0ZV9tYXNrGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLkZpZWxkTWFzaxIVCg1rYWZrYV9jb25maWdzGAQgAygJIjcKE1VwZGF0ZVRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljIoABChRBZGRQYXJ0aXRpb25zUmVxdWVzdBINCgV0b3BpYxgBIAEoCRISCgpwYXJ0aXRpb25zGAIgASgNEi4KDHBhcnRpdGlvbmluZxgDIAEoDjIYLnByb2dsb2cudjEuUGFydGl0aW9uaW5nEhUKDXZhbGlkYXRlX29ubHkYBCABKAgiNAoVQWRkUGFydGl0aW9uc1Jlc3BvbnNlEhsKE3ByZXZpb3VzX3BhcnRpdGlvbnMYASABKA0iNQoSRGVsZXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEIjQKE0RlbGV0ZVRvcGljUmVzcG9uc2USHQoVdW5hcmNoaXZlZF9wYXJ0aXRpb25zGAEgAygJIogBChBUcmltVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhUKDWJlZm9yZV9vZmZzZXQYAiABKAQSEAoIdG9waWNfaWQYAyABKAQSIgoVcHJldmlld19iZWZvcmVfb2Zmc2V0GAQgASgESACIAQFCGAoWX3ByZXZpZXdfYmVmb3JlX29mZnNldCJVChFUcmltVG9waWNSZXNwb25zZRIUCgxmaXJzdF9vZmZzZXQYASABKAQSGQoMZHJvcHBlZF9qb2JzGAIgASgESACIAQFCDwoNX2Ryb3BwZWRfam9icyJbChdFcmFzZURlbGV0ZWRLZXlzUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBILCgNrZXkYAyABKAwSEgoKa2V5X3ByZWZpeBgEIAEoDCIaChhFcmFzZURlbGV0ZWRLZXlzUmVzcG9uc2UilAEKEUZpbmRPZmZzZXRSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhYKDGxhc3RfcmVjb3JkcxgDIAEoBEgAEh0KE2FwcGVuZF90aW1lX3VuaXhfdXMYBCABKANIABIwCgtjb25zaXN0ZW5jeRgFIAEoDjIbLnByb2dsb2cudjEuUmVhZENvbnNpc3RlbmN5QgcKBXN0YXJ0IooBChJGaW5kT2Zmc2V0UmVzcG9uc2USDgoGb2Zmc2V0GAEgASgEEhQKDGZpcnN0X29mZnNldBgCIAEoBBITCgtuZXh0X29mZnNldBgDIAEoBBIQCgh0b3BpY19pZBgEIAEoBBIUCgxjbGVhbl9vZmZzZXQYBSABKAQSEQoJaGVsZF9iYWNrGAYgASgIIjQKEEdldFNjaGVtYVJlcXVlc3QSDQoFdG9waWMYASABKAkSEQoJc2NoZW1hX2lkGAIgASgFIj4KEUdldFNjaGVtYVJlc3BvbnNlEikKBnNjaGVtYRgBIAEoCzIZLnByb2dsb2cudjEuUmVnaXN0cnlFbnRyeSI/Cg1SZWdpc3RyeUVudHJ5EgwKBHR5cGUYASABKAkSDAoEdGV4dBgCIAEoCRISCgpyZWZlcmVuY2VzGAMgAygJKnYKDEtleUluZGV4TW9kZRIeChpLRVlfSU5ERVhfTU9ERV9VTlNQRUNJRklFRBAAEhcKE0tFWV9JTkRFWF9NT0RFX0FVVE8QARIVChFLRVlfSU5ERVhfTU9ERV9PThACEhYKEktFWV9JTkRFWF9NT0RFX09GRhADKlsKDFBhcnRpdGlvbmluZxIcChhQQVJUSVRJT05JTkdfVU5TUEVDSUZJRUQQABIUChBQQVJUSVRJT05JTkdfS0VZEAESFwoTUEFSVElUSU9OSU5HX0NMSUVOVBACKuUBCg5LZXlFcmFzdXJlV2FpdBIgChxLRVlfRVJBU1VSRV9XQUlUX1VOU1BFQ0lGSUVEEAASHAoYS0VZX0VSQVNVUkVfV0FJVF9OT1RISU5HEAESGgoWS0VZX0VSQVNVUkVfV0FJVF9JTkRFWBACEh0KGUtFWV9FUkFTVVJFX1dBSVRfRFVFX1RJTUUQAxIgChxLRVlfRVJBU1VSRV9XQUlUX1RSQU5TQUNUSU9OEAQSHAoYS0VZX0VSQVNVUkVfV0FJVF9BUkNISVZFEAUSGAoUS0VZX0VSQVNVUkVfV0FJVF9KT0IQBjLLBgoMVG9waWNTZXJ2aWNlEk4KC0NyZWF0ZVRvcGljEh4ucHJvZ2xvZy52MS5DcmVhdGVUb3BpY1JlcXVlc3QaHy5wcm9nbG9nLnYxLkNyZWF0ZVRvcGljUmVzcG9uc2USSgoIR2V0VG9waWMSGy5wcm9nbG9nLnYxLkdldFRvcGljUmVxdWVzdBocLnByb2dsb2cudjEuR2V0VG9waWNSZXNwb25zZSIDkAIBElAKCkxpc3RUb3BpY3MSHS5wcm9nbG9nLnYxLkxpc3RUb3BpY3NSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5MaXN0VG9waWNzUmVzcG9uc2UiA5ACARJOCgtVcGRhdGVUb3BpYxIeLnByb2dsb2cudjEuVXBkYXRlVG9waWNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5VcGRhdGVUb3BpY1Jlc3BvbnNlElkKDUFkZFBhcnRpdGlvbnMSIC5wcm9nbG9nLnYxLkFkZFBhcnRpdGlvbnNSZXF1ZXN0GiEucHJvZ2xvZy52MS5BZGRQYXJ0aXRpb25zUmVzcG9uc2UiA5ACAhJOCgtEZWxldGVUb3BpYxIeLnByb2dsb2cudjEuRGVsZXRlVG9waWNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5EZWxldGVUb3BpY1Jlc3BvbnNlEk0KCVRyaW1Ub3BpYxIcLnByb2dsb2cudjEuVHJpbVRvcGljUmVxdWVzdBodLnByb2dsb2cudjEuVHJpbVRvcGljUmVzcG9uc2UiA5ACAhJiChBFcmFzZURlbGV0ZWRLZXlzEiMucHJvZ2xvZy52MS5FcmFzZURlbGV0ZWRLZXlzUmVxdWVzdBokLnByb2dsb2cudjEuRXJhc2VEZWxldGVkS2V5c1Jlc3BvbnNlIgOQAgISUAoKRmluZE9mZnNldBIdLnByb2dsb2cudjEuRmluZE9mZnNldFJlcXVlc3QaHi5wcm9nbG9nLnYxLkZpbmRPZmZzZXRSZXNwb25zZSIDkAIBEk0KCUdldFNjaGVtYRIcLnByb2dsb2cudjEuR2V0U2NoZW1hUmVxdWVzdBodLnByb2dsb2cudjEuR2V0U2NoZW1hUmVzcG9uc2UiA5ACAUICUAFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
+  fileDesc("Ch5wcm9nbG9nL3YxL3RvcGljX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEizQEKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIVCg1rYWZrYV9jb25maWdzGAYgAygJIo0JCg1Ub3BpY1NldHRpbmdzEh0KEG1heF9yZWNvcmRfYnl0ZXMYASABKA1IAIgBARIeChFtYXhfc2VnbWVudF9ieXRlcxgCIAEoDUgBiAEBEiAKE21heF9zZWdtZW50X3JlY29yZHMYAyABKA1IAogBARIwCg1yZXRlbnRpb25fYWdlGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhwKD3JldGVudGlvbl9ieXRlcxgFIAEoBEgDiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgGIAEoDUgEiAEBEiQKF2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzGA0gASgNSAWIAQESFwoKY29tcGFjdGlvbhgIIAEoCEgGiAEBEjUKEmNvbXBhY3Rpb25fbWluX2xhZxgOIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJjb21wYWN0aW9uX21heF9sYWcYDyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNQoSZGVsZXRpb25fcmV0ZW50aW9uGBAgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjcKFGRlZHVwbGljYXRpb25fd2luZG93GBEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDHN0YW1wX3dyaXRlchgSIAEoCEgHiAEBEiwKCW1heF9kZWxheRgTIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIXCgpwYXJ0aXRpb25zGBQgASgNSAiIAQESMwoMcGFydGl0aW9uaW5nGBUgASgOMhgucHJvZ2xvZy52MS5QYXJ0aXRpb25pbmdICYgBARIYCgtjb21wcmVzc2lvbhgWIAEoCEgKiAEBEhkKDHRyYW5zYWN0aW9ucxgXIAEoCEgLiAEBEjAKCWtleV9pbmRleBgYIAEoDjIYLnByb2dsb2cudjEuS2V5SW5kZXhNb2RlSAyIAQESHQoQcHJlZml4X2RlbGltaXRlchgZIAEoCUgNiAEBEh8KEmVyYXNlX2RlbGV0ZWRfa2V5cxgaIAEoCEgOiAEBEioKB2tleV90dGwYGyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb25CEwoRX21heF9yZWNvcmRfYnl0ZXNCFAoSX21heF9zZWdtZW50X2J5dGVzQhYKFF9tYXhfc2VnbWVudF9yZWNvcmRzQhIKEF9yZXRlbnRpb25fYnl0ZXNCFQoTX3JlcGxpY2F0aW9uX2ZhY3RvckIaChhfY29uZmxpY3Rfd2luZG93X3JlY29yZHNCDQoLX2NvbXBhY3Rpb25CDwoNX3N0YW1wX3dyaXRlckINCgtfcGFydGl0aW9uc0IPCg1fcGFydGl0aW9uaW5nQg4KDF9jb21wcmVzc2lvbkIPCg1fdHJhbnNhY3Rpb25zQgwKCl9rZXlfaW5kZXhCEwoRX3ByZWZpeF9kZWxpbWl0ZXJCFQoTX2VyYXNlX2RlbGV0ZWRfa2V5cyJ1Cg9QYXJ0aXRpb25TdGF0dXMSEQoJcGFydGl0aW9uGAEgASgNEicKBnN0YXR1cxgCIAEoCzIXLnByb2dsb2cudjEuVG9waWNTdGF0dXMSDQoFZXJyb3IYAyABKAkSFwoPc2V0dGluZ3NfZGlmZmVyGAQgASgIIscECgtUb3BpY1N0YXR1cxIUCgxmaXJzdF9vZmZzZXQYASABKAQSEwoLbmV4dF9vZmZzZXQYAiABKAQSEgoKZGlza19ieXRlcxgDIAEoBBIlChhsYXN0X2FwcGVuZF90aW1lX3VuaXhfdXMYBCABKANIAIgBARImCgZsZWFkZXIYBSABKAsyFi5wcm9nbG9nLnYxLkxlYWRlckhpbnQSMAoKY29tcGFjdGlvbhgGIAEoCzIcLnByb2dsb2cudjEuQ29tcGFjdGlvblN0YXR1cxI2Cg1kZWR1cGxpY2F0aW9uGAcgASgLMh8ucHJvZ2xvZy52MS5EZWR1cGxpY2F0aW9uU3RhdHVzEhkKEWhhc19hcmNoaXZlZF9uYW1lGAggASgIEj0KFGFyY2hpdmVfdmVyaWZpY2F0aW9uGAkgASgLMh8ucHJvZ2xvZy52MS5BcmNoaXZlVmVyaWZpY2F0aW9uEjkKEW9wZW5fdHJhbnNhY3Rpb25zGAsgASgLMh4ucHJvZ2xvZy52MS5UcmFuc2FjdGlvblN1bW1hcnkSMQoLa2V5X2VyYXN1cmUYDCABKAsyHC5wcm9nbG9nLnYxLktleUVyYXN1cmVTdGF0dXMSJgoFc3BsaXQYDSABKAsyFy5wcm9nbG9nLnYxLlNwbGl0U3RhdHVzEjMKD2RpdmlkZWRfb2Zmc2V0cxgOIAEoCzIaLnByb2dsb2cudjEuRGl2aWRlZE9mZnNldHNCGwoZX2xhc3RfYXBwZW5kX3RpbWVfdW5peF91cyJiCg5EaXZpZGVkT2Zmc2V0cxISCgplbmRfb2Zmc2V0GAEgASgEEhMKBnBhcmVudBgCIAEoDUgAiAEBEhwKFGluaGVyaXRlZF9lbmRfb2Zmc2V0GAMgASgEQgkKB19wYXJlbnQiZAoLU3BsaXRTdGF0dXMSDwoHcHJ1bmluZxgBIAEoCBIYChBhd2FpdGVkX291dGNvbWVzGAIgASgNEioKCHJlcGxpY2FzGAMgAygLMhgucHJvZ2xvZy52MS5TcGxpdFJlcGxpY2EiTwoMU3BsaXRSZXBsaWNhEhEKCXNlcnZlcl9pZBgBIAEoCRIaCg1wZW5kaW5nX2J5dGVzGAIgASgESACIAQFCEAoOX3BlbmRpbmdfYnl0ZXMirwIKEEtleUVyYXN1cmVTdGF0dXMSFQoNZXJhc2VkX29mZnNldBgBIAEoBBIfChJ3YWl0aW5nX3RvbWJzdG9uZXMYAiABKA1IAIgBARIvCgt3YWl0aW5nX2ZvchgDIAEoDjIaLnByb2dsb2cudjEuS2V5RXJhc3VyZVdhaXQSHQoQZHVlX3RpbWVfdW5peF91cxgEIAEoA0gBiAEBEhkKEXJld3JpdGluZ19zZXJ2ZXJzGAUgAygJEjIKD3VuZmluaXNoZWRfam9icxgGIAMoCzIZLnByb2dsb2cudjEuVW5maW5pc2hlZEpvYhIYChBrZWVwc190b21ic3RvbmVzGAcgASgIQhUKE193YWl0aW5nX3RvbWJzdG9uZXNCEwoRX2R1ZV90aW1lX3VuaXhfdXMiLgoNVW5maW5pc2hlZEpvYhINCgVncm91cBgBIAEoCRIOCgZqb2JfaWQYAiABKAkibQoSVHJhbnNhY3Rpb25TdW1tYXJ5Eg0KBWNvdW50GAEgASgNEi0KCm9sZGVzdF9hZ2UYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SGQoRaGVsZF9iYWNrX3JlY29yZHMYAyABKAQiwQEKE0FyY2hpdmVWZXJpZmljYXRpb24SDQoFa25vd24YASABKAgSIAoTdmVyaWZ5X3RpbWVfdW5peF91cxgCIAEoA0gAiAEBEhcKD2RhbWFnZWRfb2JqZWN0cxgDIAEoDRIWCg5hZmZlY3RzX2xhdGVzdBgEIAEoCBIwCg5kYW1hZ2VkX3JhbmdlcxgFIAMoCzIYLnByb2dsb2cudjEuRGFtYWdlZFJhbmdlQhYKFF92ZXJpZnlfdGltZV91bml4X3VzIjgKDERhbWFnZWRSYW5nZRIUCgxmaXJzdF9vZmZzZXQYASABKAQSEgoKZW5kX29mZnNldBgCIAEoBCJ9ChNEZWR1cGxpY2F0aW9uU3RhdHVzEgsKA2lkcxgBIAEoBBIPCgdtYXhfaWRzGAIgASgEEhMKC2V2aWN0ZWRfaWRzGAMgASgEEjMKEHNob3J0ZW5lZF93aW5kb3cYBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24ihQEKEENvbXBhY3Rpb25TdGF0dXMSFAoMY2xlYW5fb2Zmc2V0GAEgASgEEhUKDXBlbmRpbmdfYnl0ZXMYAiABKAQSFwoPcmVtb3ZlZF9yZWNvcmRzGAMgASgEEhMKC2ZyZWVkX2J5dGVzGAQgASgEEhYKDmRlbGV0aW9uX21hcmtzGAUgASgEImcKEkNyZWF0ZVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIrCghzZXR0aW5ncxgCIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIVCg1rYWZrYV9jb25maWdzGAMgAygJIjcKE0NyZWF0ZVRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljInIKD0dldFRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIwCgtjb25zaXN0ZW5jeRgCIAEoDjIbLnByb2dsb2cudjEuUmVhZENvbnNpc3RlbmN5Eh4KEmluY2x1ZGVfcGFydGl0aW9ucxgDIAEoCEICGAEijgEKEEdldFRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljEicKBnN0YXR1cxgCIAEoCzIXLnByb2dsb2cudjEuVG9waWNTdGF0dXMSLwoKcGFydGl0aW9ucxgDIAMoCzIbLnByb2dsb2cudjEuUGFydGl0aW9uU3RhdHVzIk8KEUxpc3RUb3BpY3NSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEhMKC25hbWVfcHJlZml4GAMgASgJIlAKEkxpc3RUb3BpY3NSZXNwb25zZRIhCgZ0b3BpY3MYASADKAsyES5wcm9nbG9nLnYxLlRvcGljEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSKYAQoSVXBkYXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEisKCHNldHRpbmdzGAIgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEi8KC3VwZGF0ZV9tYXNrGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLkZpZWxkTWFzaxIVCg1rYWZrYV9jb25maWdzGAQgAygJIjcKE1VwZGF0ZVRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljIoABChRBZGRQYXJ0aXRpb25zUmVxdWVzdBINCgV0b3BpYxgBIAEoCRISCgpwYXJ0aXRpb25zGAIgASgNEi4KDHBhcnRpdGlvbmluZxgDIAEoDjIYLnByb2dsb2cudjEuUGFydGl0aW9uaW5nEhUKDXZhbGlkYXRlX29ubHkYBCABKAgiNAoVQWRkUGFydGl0aW9uc1Jlc3BvbnNlEhsKE3ByZXZpb3VzX3BhcnRpdGlvbnMYASABKA0iNQoSRGVsZXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEIjQKE0RlbGV0ZVRvcGljUmVzcG9uc2USHQoVdW5hcmNoaXZlZF9wYXJ0aXRpb25zGAEgAygJIogBChBUcmltVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhUKDWJlZm9yZV9vZmZzZXQYAiABKAQSEAoIdG9waWNfaWQYAyABKAQSIgoVcHJldmlld19iZWZvcmVfb2Zmc2V0GAQgASgESACIAQFCGAoWX3ByZXZpZXdfYmVmb3JlX29mZnNldCJVChFUcmltVG9waWNSZXNwb25zZRIUCgxmaXJzdF9vZmZzZXQYASABKAQSGQoMZHJvcHBlZF9qb2JzGAIgASgESACIAQFCDwoNX2Ryb3BwZWRfam9icyJbChdFcmFzZURlbGV0ZWRLZXlzUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBILCgNrZXkYAyABKAwSEgoKa2V5X3ByZWZpeBgEIAEoDCIaChhFcmFzZURlbGV0ZWRLZXlzUmVzcG9uc2UilAEKEUZpbmRPZmZzZXRSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhYKDGxhc3RfcmVjb3JkcxgDIAEoBEgAEh0KE2FwcGVuZF90aW1lX3VuaXhfdXMYBCABKANIABIwCgtjb25zaXN0ZW5jeRgFIAEoDjIbLnByb2dsb2cudjEuUmVhZENvbnNpc3RlbmN5QgcKBXN0YXJ0IooBChJGaW5kT2Zmc2V0UmVzcG9uc2USDgoGb2Zmc2V0GAEgASgEEhQKDGZpcnN0X29mZnNldBgCIAEoBBITCgtuZXh0X29mZnNldBgDIAEoBBIQCgh0b3BpY19pZBgEIAEoBBIUCgxjbGVhbl9vZmZzZXQYBSABKAQSEQoJaGVsZF9iYWNrGAYgASgIIjQKEEdldFNjaGVtYVJlcXVlc3QSDQoFdG9waWMYASABKAkSEQoJc2NoZW1hX2lkGAIgASgFIj4KEUdldFNjaGVtYVJlc3BvbnNlEikKBnNjaGVtYRgBIAEoCzIZLnByb2dsb2cudjEuUmVnaXN0cnlFbnRyeSI/Cg1SZWdpc3RyeUVudHJ5EgwKBHR5cGUYASABKAkSDAoEdGV4dBgCIAEoCRISCgpyZWZlcmVuY2VzGAMgAygJKnYKDEtleUluZGV4TW9kZRIeChpLRVlfSU5ERVhfTU9ERV9VTlNQRUNJRklFRBAAEhcKE0tFWV9JTkRFWF9NT0RFX0FVVE8QARIVChFLRVlfSU5ERVhfTU9ERV9PThACEhYKEktFWV9JTkRFWF9NT0RFX09GRhADKlsKDFBhcnRpdGlvbmluZxIcChhQQVJUSVRJT05JTkdfVU5TUEVDSUZJRUQQABIUChBQQVJUSVRJT05JTkdfS0VZEAESFwoTUEFSVElUSU9OSU5HX0NMSUVOVBACKuUBCg5LZXlFcmFzdXJlV2FpdBIgChxLRVlfRVJBU1VSRV9XQUlUX1VOU1BFQ0lGSUVEEAASHAoYS0VZX0VSQVNVUkVfV0FJVF9OT1RISU5HEAESGgoWS0VZX0VSQVNVUkVfV0FJVF9JTkRFWBACEh0KGUtFWV9FUkFTVVJFX1dBSVRfRFVFX1RJTUUQAxIgChxLRVlfRVJBU1VSRV9XQUlUX1RSQU5TQUNUSU9OEAQSHAoYS0VZX0VSQVNVUkVfV0FJVF9BUkNISVZFEAUSGAoUS0VZX0VSQVNVUkVfV0FJVF9KT0IQBjLLBgoMVG9waWNTZXJ2aWNlEk4KC0NyZWF0ZVRvcGljEh4ucHJvZ2xvZy52MS5DcmVhdGVUb3BpY1JlcXVlc3QaHy5wcm9nbG9nLnYxLkNyZWF0ZVRvcGljUmVzcG9uc2USSgoIR2V0VG9waWMSGy5wcm9nbG9nLnYxLkdldFRvcGljUmVxdWVzdBocLnByb2dsb2cudjEuR2V0VG9waWNSZXNwb25zZSIDkAIBElAKCkxpc3RUb3BpY3MSHS5wcm9nbG9nLnYxLkxpc3RUb3BpY3NSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5MaXN0VG9waWNzUmVzcG9uc2UiA5ACARJOCgtVcGRhdGVUb3BpYxIeLnByb2dsb2cudjEuVXBkYXRlVG9waWNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5VcGRhdGVUb3BpY1Jlc3BvbnNlElkKDUFkZFBhcnRpdGlvbnMSIC5wcm9nbG9nLnYxLkFkZFBhcnRpdGlvbnNSZXF1ZXN0GiEucHJvZ2xvZy52MS5BZGRQYXJ0aXRpb25zUmVzcG9uc2UiA5ACAhJOCgtEZWxldGVUb3BpYxIeLnByb2dsb2cudjEuRGVsZXRlVG9waWNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5EZWxldGVUb3BpY1Jlc3BvbnNlEk0KCVRyaW1Ub3BpYxIcLnByb2dsb2cudjEuVHJpbVRvcGljUmVxdWVzdBodLnByb2dsb2cudjEuVHJpbVRvcGljUmVzcG9uc2UiA5ACAhJiChBFcmFzZURlbGV0ZWRLZXlzEiMucHJvZ2xvZy52MS5FcmFzZURlbGV0ZWRLZXlzUmVxdWVzdBokLnByb2dsb2cudjEuRXJhc2VEZWxldGVkS2V5c1Jlc3BvbnNlIgOQAgISUAoKRmluZE9mZnNldBIdLnByb2dsb2cudjEuRmluZE9mZnNldFJlcXVlc3QaHi5wcm9nbG9nLnYxLkZpbmRPZmZzZXRSZXNwb25zZSIDkAIBEk0KCUdldFNjaGVtYRIcLnByb2dsb2cudjEuR2V0U2NoZW1hUmVxdWVzdBodLnByb2dsb2cudjEuR2V0U2NoZW1hUmVzcG9uc2UiA5ACAUICUAFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
 
 /**
  * Topic describes a topic as recorded in the cluster metadata.
@@ -423,6 +423,13 @@ export type TopicStatus = Message<"proglog.v1.TopicStatus"> & {
    * @generated from field: proglog.v1.SplitStatus split = 13;
    */
   split?: SplitStatus | undefined;
+
+  /**
+   * Set while the partition retains offsets from before a split.
+   *
+   * @generated from field: proglog.v1.DividedOffsets divided_offsets = 14;
+   */
+  dividedOffsets?: DividedOffsets | undefined;
 };
 
 /**
@@ -431,6 +438,41 @@ export type TopicStatus = Message<"proglog.v1.TopicStatus"> & {
  */
 export const TopicStatusSchema: GenMessage<TopicStatus> = /*@__PURE__*/
   messageDesc(file_proglog_v1_topic_service, 3);
+
+/**
+ * The offsets that a partition shares with others after a split. Only one of them has the record of each.
+ *
+ * @generated from message proglog.v1.DividedOffsets
+ */
+export type DividedOffsets = Message<"proglog.v1.DividedOffsets"> & {
+  /**
+   * The records below this offset were divided, so their number is less than that of the offsets.
+   *
+   * @generated from field: uint64 end_offset = 1;
+   */
+  endOffset: bigint;
+
+  /**
+   * The partition from which this one was split. Not set if the topic was created with this one.
+   *
+   * @generated from field: optional uint32 parent = 2;
+   */
+  parent?: number | undefined;
+
+  /**
+   * The offsets below this one are also those of `parent`.
+   *
+   * @generated from field: uint64 inherited_end_offset = 3;
+   */
+  inheritedEndOffset: bigint;
+};
+
+/**
+ * Describes the message proglog.v1.DividedOffsets.
+ * Use `create(DividedOffsetsSchema)` to create a new message.
+ */
+export const DividedOffsetsSchema: GenMessage<DividedOffsets> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_topic_service, 4);
 
 /**
  * SplitStatus says what remains to be done for the split of one partition.
@@ -466,7 +508,7 @@ export type SplitStatus = Message<"proglog.v1.SplitStatus"> & {
  * Use `create(SplitStatusSchema)` to create a new message.
  */
 export const SplitStatusSchema: GenMessage<SplitStatus> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 4);
+  messageDesc(file_proglog_v1_topic_service, 5);
 
 /**
  * SplitReplica is a replica that has not finished a split.
@@ -495,7 +537,7 @@ export type SplitReplica = Message<"proglog.v1.SplitReplica"> & {
  * Use `create(SplitReplicaSchema)` to create a new message.
  */
 export const SplitReplicaSchema: GenMessage<SplitReplica> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 5);
+  messageDesc(file_proglog_v1_topic_service, 6);
 
 /**
  * KeyErasureStatus describes what remains of the deleted keys of a partition. Nothing remains
@@ -562,7 +604,7 @@ export type KeyErasureStatus = Message<"proglog.v1.KeyErasureStatus"> & {
  * Use `create(KeyErasureStatusSchema)` to create a new message.
  */
 export const KeyErasureStatusSchema: GenMessage<KeyErasureStatus> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 6);
+  messageDesc(file_proglog_v1_topic_service, 7);
 
 /**
  * UnfinishedJob is a job that must run or be canceled before its key can be erased.
@@ -590,7 +632,7 @@ export type UnfinishedJob = Message<"proglog.v1.UnfinishedJob"> & {
  * Use `create(UnfinishedJobSchema)` to create a new message.
  */
 export const UnfinishedJobSchema: GenMessage<UnfinishedJob> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 7);
+  messageDesc(file_proglog_v1_topic_service, 8);
 
 /**
  * TransactionSummary describes the open transactions of a partition.
@@ -625,7 +667,7 @@ export type TransactionSummary = Message<"proglog.v1.TransactionSummary"> & {
  * Use `create(TransactionSummarySchema)` to create a new message.
  */
 export const TransactionSummarySchema: GenMessage<TransactionSummary> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 8);
+  messageDesc(file_proglog_v1_topic_service, 9);
 
 /**
  * ArchiveVerification describes what the servers have found by reading a topic's archive back.
@@ -676,7 +718,7 @@ export type ArchiveVerification = Message<"proglog.v1.ArchiveVerification"> & {
  * Use `create(ArchiveVerificationSchema)` to create a new message.
  */
 export const ArchiveVerificationSchema: GenMessage<ArchiveVerification> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 9);
+  messageDesc(file_proglog_v1_topic_service, 10);
 
 /**
  * DamagedRange is the range of offsets of a damaged object in the archive.
@@ -704,7 +746,7 @@ export type DamagedRange = Message<"proglog.v1.DamagedRange"> & {
  * Use `create(DamagedRangeSchema)` to create a new message.
  */
 export const DamagedRangeSchema: GenMessage<DamagedRange> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 10);
+  messageDesc(file_proglog_v1_topic_service, 11);
 
 /**
  * DeduplicationStatus describes the record IDs that a topic remembers.
@@ -748,7 +790,7 @@ export type DeduplicationStatus = Message<"proglog.v1.DeduplicationStatus"> & {
  * Use `create(DeduplicationStatusSchema)` to create a new message.
  */
 export const DeduplicationStatusSchema: GenMessage<DeduplicationStatus> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 11);
+  messageDesc(file_proglog_v1_topic_service, 12);
 
 /**
  * CompactionStatus describes the progress of compaction on the responding replica.
@@ -798,7 +840,7 @@ export type CompactionStatus = Message<"proglog.v1.CompactionStatus"> & {
  * Use `create(CompactionStatusSchema)` to create a new message.
  */
 export const CompactionStatusSchema: GenMessage<CompactionStatus> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 12);
+  messageDesc(file_proglog_v1_topic_service, 13);
 
 /**
  * Request message for TopicService.CreateTopic.
@@ -834,7 +876,7 @@ export type CreateTopicRequest = Message<"proglog.v1.CreateTopicRequest"> & {
  * Use `create(CreateTopicRequestSchema)` to create a new message.
  */
 export const CreateTopicRequestSchema: GenMessage<CreateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 13);
+  messageDesc(file_proglog_v1_topic_service, 14);
 
 /**
  * Response message for TopicService.CreateTopic.
@@ -855,7 +897,7 @@ export type CreateTopicResponse = Message<"proglog.v1.CreateTopicResponse"> & {
  * Use `create(CreateTopicResponseSchema)` to create a new message.
  */
 export const CreateTopicResponseSchema: GenMessage<CreateTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 14);
+  messageDesc(file_proglog_v1_topic_service, 15);
 
 /**
  * Request message for TopicService.GetTopic.
@@ -891,7 +933,7 @@ export type GetTopicRequest = Message<"proglog.v1.GetTopicRequest"> & {
  * Use `create(GetTopicRequestSchema)` to create a new message.
  */
 export const GetTopicRequestSchema: GenMessage<GetTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 15);
+  messageDesc(file_proglog_v1_topic_service, 16);
 
 /**
  * Response message for TopicService.GetTopic.
@@ -926,7 +968,7 @@ export type GetTopicResponse = Message<"proglog.v1.GetTopicResponse"> & {
  * Use `create(GetTopicResponseSchema)` to create a new message.
  */
 export const GetTopicResponseSchema: GenMessage<GetTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 16);
+  messageDesc(file_proglog_v1_topic_service, 17);
 
 /**
  * Request message for TopicService.ListTopics.
@@ -964,7 +1006,7 @@ export type ListTopicsRequest = Message<"proglog.v1.ListTopicsRequest"> & {
  * Use `create(ListTopicsRequestSchema)` to create a new message.
  */
 export const ListTopicsRequestSchema: GenMessage<ListTopicsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 17);
+  messageDesc(file_proglog_v1_topic_service, 18);
 
 /**
  * Response message for TopicService.ListTopics.
@@ -992,7 +1034,7 @@ export type ListTopicsResponse = Message<"proglog.v1.ListTopicsResponse"> & {
  * Use `create(ListTopicsResponseSchema)` to create a new message.
  */
 export const ListTopicsResponseSchema: GenMessage<ListTopicsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 18);
+  messageDesc(file_proglog_v1_topic_service, 19);
 
 /**
  * Request message for TopicService.UpdateTopic.
@@ -1037,7 +1079,7 @@ export type UpdateTopicRequest = Message<"proglog.v1.UpdateTopicRequest"> & {
  * Use `create(UpdateTopicRequestSchema)` to create a new message.
  */
 export const UpdateTopicRequestSchema: GenMessage<UpdateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 19);
+  messageDesc(file_proglog_v1_topic_service, 20);
 
 /**
  * Response message for TopicService.UpdateTopic.
@@ -1058,7 +1100,7 @@ export type UpdateTopicResponse = Message<"proglog.v1.UpdateTopicResponse"> & {
  * Use `create(UpdateTopicResponseSchema)` to create a new message.
  */
 export const UpdateTopicResponseSchema: GenMessage<UpdateTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 20);
+  messageDesc(file_proglog_v1_topic_service, 21);
 
 /**
  * Request message for TopicService.AddPartitions.
@@ -1103,7 +1145,7 @@ export type AddPartitionsRequest = Message<"proglog.v1.AddPartitionsRequest"> & 
  * Use `create(AddPartitionsRequestSchema)` to create a new message.
  */
 export const AddPartitionsRequestSchema: GenMessage<AddPartitionsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 21);
+  messageDesc(file_proglog_v1_topic_service, 22);
 
 /**
  * Response message for TopicService.AddPartitions.
@@ -1124,7 +1166,7 @@ export type AddPartitionsResponse = Message<"proglog.v1.AddPartitionsResponse"> 
  * Use `create(AddPartitionsResponseSchema)` to create a new message.
  */
 export const AddPartitionsResponseSchema: GenMessage<AddPartitionsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 22);
+  messageDesc(file_proglog_v1_topic_service, 23);
 
 /**
  * Request message for TopicService.DeleteTopic.
@@ -1153,7 +1195,7 @@ export type DeleteTopicRequest = Message<"proglog.v1.DeleteTopicRequest"> & {
  * Use `create(DeleteTopicRequestSchema)` to create a new message.
  */
 export const DeleteTopicRequestSchema: GenMessage<DeleteTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 23);
+  messageDesc(file_proglog_v1_topic_service, 24);
 
 /**
  * Response message for TopicService.DeleteTopic.
@@ -1175,7 +1217,7 @@ export type DeleteTopicResponse = Message<"proglog.v1.DeleteTopicResponse"> & {
  * Use `create(DeleteTopicResponseSchema)` to create a new message.
  */
 export const DeleteTopicResponseSchema: GenMessage<DeleteTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 24);
+  messageDesc(file_proglog_v1_topic_service, 25);
 
 /**
  * Request message for TopicService.TrimTopic.
@@ -1219,7 +1261,7 @@ export type TrimTopicRequest = Message<"proglog.v1.TrimTopicRequest"> & {
  * Use `create(TrimTopicRequestSchema)` to create a new message.
  */
 export const TrimTopicRequestSchema: GenMessage<TrimTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 25);
+  messageDesc(file_proglog_v1_topic_service, 26);
 
 /**
  * Response message for TopicService.TrimTopic.
@@ -1250,7 +1292,7 @@ export type TrimTopicResponse = Message<"proglog.v1.TrimTopicResponse"> & {
  * Use `create(TrimTopicResponseSchema)` to create a new message.
  */
 export const TrimTopicResponseSchema: GenMessage<TrimTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 26);
+  messageDesc(file_proglog_v1_topic_service, 27);
 
 /**
  * Request message for TopicService.EraseDeletedKeys.
@@ -1292,7 +1334,7 @@ export type EraseDeletedKeysRequest = Message<"proglog.v1.EraseDeletedKeysReques
  * Use `create(EraseDeletedKeysRequestSchema)` to create a new message.
  */
 export const EraseDeletedKeysRequestSchema: GenMessage<EraseDeletedKeysRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 27);
+  messageDesc(file_proglog_v1_topic_service, 28);
 
 /**
  * Response message for TopicService.EraseDeletedKeys.
@@ -1307,7 +1349,7 @@ export type EraseDeletedKeysResponse = Message<"proglog.v1.EraseDeletedKeysRespo
  * Use `create(EraseDeletedKeysResponseSchema)` to create a new message.
  */
 export const EraseDeletedKeysResponseSchema: GenMessage<EraseDeletedKeysResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 28);
+  messageDesc(file_proglog_v1_topic_service, 29);
 
 /**
  * Request message for TopicService.FindOffset.
@@ -1362,7 +1404,7 @@ export type FindOffsetRequest = Message<"proglog.v1.FindOffsetRequest"> & {
  * Use `create(FindOffsetRequestSchema)` to create a new message.
  */
 export const FindOffsetRequestSchema: GenMessage<FindOffsetRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 29);
+  messageDesc(file_proglog_v1_topic_service, 30);
 
 /**
  * Response message for TopicService.FindOffset.
@@ -1421,7 +1463,7 @@ export type FindOffsetResponse = Message<"proglog.v1.FindOffsetResponse"> & {
  * Use `create(FindOffsetResponseSchema)` to create a new message.
  */
 export const FindOffsetResponseSchema: GenMessage<FindOffsetResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 30);
+  messageDesc(file_proglog_v1_topic_service, 31);
 
 /**
  * Request message for TopicService.GetSchema.
@@ -1449,7 +1491,7 @@ export type GetSchemaRequest = Message<"proglog.v1.GetSchemaRequest"> & {
  * Use `create(GetSchemaRequestSchema)` to create a new message.
  */
 export const GetSchemaRequestSchema: GenMessage<GetSchemaRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 31);
+  messageDesc(file_proglog_v1_topic_service, 32);
 
 /**
  * Response message for TopicService.GetSchema.
@@ -1470,7 +1512,7 @@ export type GetSchemaResponse = Message<"proglog.v1.GetSchemaResponse"> & {
  * Use `create(GetSchemaResponseSchema)` to create a new message.
  */
 export const GetSchemaResponseSchema: GenMessage<GetSchemaResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 32);
+  messageDesc(file_proglog_v1_topic_service, 33);
 
 /**
  * RegistryEntry is a schema with everything that is needed to decode its data.
@@ -1506,7 +1548,7 @@ export type RegistryEntry = Message<"proglog.v1.RegistryEntry"> & {
  * Use `create(RegistryEntrySchema)` to create a new message.
  */
 export const RegistryEntrySchema: GenMessage<RegistryEntry> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 33);
+  messageDesc(file_proglog_v1_topic_service, 34);
 
 /**
  * KeyIndexMode determines which partitions of a topic have a key index.
