@@ -4,6 +4,7 @@ import { LEADERSHIP } from "../actors/leadership.ts";
 import { SPLIT_GENERATED_CLIENT } from "./generated-client.ts";
 import { SPLIT_JOBS } from "./jobs.ts";
 import { SPLIT_KAFKA } from "./kafka.ts";
+import { SPLIT_COMPACTED, SPLIT_KEYS } from "./keys.ts";
 import { SPLIT_LIBRARY } from "./library.ts";
 import { SPLIT_RESTORES } from "./restores.ts";
 import { SPLITTER } from "./splitter.ts";
@@ -16,6 +17,8 @@ export const SPLIT_FEATURES: readonly Feature[] = [
   LEADERSHIP,
   SPLITTER,
   SPLIT_LIBRARY,
+  SPLIT_KEYS,
+  SPLIT_COMPACTED,
   SPLIT_TRANSFERS,
   SPLIT_KAFKA,
   SPLIT_JOBS,
