@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Heads, padded } from "../../../src/archive/format/heads.ts";
+import { Heads, padded, SPLIT_FORMAT } from "../../../src/archive/format/heads.ts";
 import type { ArchiveStore } from "../../../src/archive/stores/store.ts";
 import { EMPTY_BYTES } from "../../../src/base/bytes.ts";
 import { HOUR_MS } from "../../../src/base/units.ts";
