@@ -185,6 +185,10 @@ func (q *partitionQueue) acknowledge(b *batch, response *pb.ProduceResponse) {
 			result := next
 			if len(duplicates) > 0 && duplicates[0].Index == index {
 				result.Offset, result.Duplicate, duplicates = int64(duplicates[0].Offset), true, duplicates[1:]
+				// The original may be in the partition that its key had before the topic grew.
+				if int(index) < len(response.Records) {
+					result.Partition = int(response.Records[index].GetPartition())
+				}
 			} else {
 				next.Offset++
 			}

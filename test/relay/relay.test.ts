@@ -325,7 +325,7 @@ test("the rows of a truncated or recreated table are new, and restored ones are 
   assert.deepEqual(await values(), numbers(4));
 });
 
-test("the relay follows a topic that grows, or is created again with other partitions", async (t) => {
+test("the relay follows a topic that grows or splits, or is created again with other partitions", async (t) => {
   const { start, insert, topic, untilRows, values, run } = await setUp(
     t,
     "--max-record-bytes 1KiB",
@@ -347,6 +347,8 @@ test("the relay follows a topic that grows, or is created again with other parti
     await run(`topic create ${topic} --partitions ${count}`);
     await check(50, "repeat('x', 2000)");
   }
+  await run(`topic add-partitions ${topic} --total 6`);
+  await check(100);
 });
 
 test("an append that times out is reported as unconfirmed, and is appended once", async (t) => {

@@ -71,44 +71,46 @@ test("a reader of an outbox continues by time when the topic has other records",
   assert.equal(await resumePoint(topic, 1, undefined), 1);
 });
 
-const grow = (topic: string) =>
-  run("topic", "add-partitions", topic, "--total=2", "--partitioning=client");
+for (const rule of ["client", "key"]) {
+  const flags = rule === "client" ? ["--partitioning=client"] : [];
+  const grow = (topic: string) => run("topic", "add-partitions", topic, "--total=2", ...flags);
 
-test("a reader of an outbox continues within a batch when the topic has grown", async () => {
-  const topic = await log.createTopic("grown-reader");
-  const [seen] = await Promise.all([topic.append("seen"), topic.append("unseen")]);
-  await grow(topic.name);
-  await topic.append("new", { partition: 1 });
-  const from = await resumePoint(topic, 1, seen.time.getTime());
-  assert.deepEqual((await textsOf(topic.read({ from }))).sort(), ["new", "unseen"]);
-});
+  test(`a reader of an outbox continues within a batch when the topic has grown by ${rule}`, async () => {
+    const topic = await log.createTopic(`grown-reader-${rule}`);
+    const [seen] = await Promise.all([topic.append("seen"), topic.append("unseen")]);
+    await grow(topic.name);
+    await topic.append("new", { partition: 1 });
+    const from = await resumePoint(topic, 1, seen.time.getTime());
+    assert.deepEqual((await textsOf(topic.read({ from }))).sort(), ["new", "unseen"]);
+  });
 
-test("an outbox finds the batch that it has sent before the topic grew", async () => {
-  const topic = await log.createTopic("grown-outbox");
-  const keys = [..."abcdefgh"];
-  await topic.appendAll(
-    keys.map((key, at) => ({ key, value: "", headers: { "outbox-id": `box-${at}` } })),
-  );
-  await grow(topic.name);
-  const [numbers, records] = [
-    [...keys.keys()],
-    keys.map((key) => toKept(topic.name, { key, value: "" })),
-  ];
-  const found = Promise.withResolvers<readonly number[]>();
-  const store = {
-    id: "box",
-    oldest: async () => ({ topic: topic.name, numbers, records }),
-    lease: async () => "mine",
-    unsure: async () => numbers.at(-1),
-    setUnsure: async () => found.resolve([]),
-    endOf: async () => 0,
-    sent: async (batch: KeptBatch) => found.resolve(batch.numbers),
-    release: async () => {},
-  };
-  const source = connectSource(`http://${server.address}`) as Connected;
-  const sender = startSending(source, store as unknown as OutboxStore, "page", () => false);
-  assert.deepEqual(await found.promise.finally(sender.close), numbers);
-});
+  test(`an outbox finds the batch that it has sent before the topic grew by ${rule}`, async () => {
+    const topic = await log.createTopic(`grown-outbox-${rule}`);
+    const keys = [..."abcdefgh"];
+    await topic.appendAll(
+      keys.map((key, at) => ({ key, value: "", headers: { "outbox-id": `box-${at}` } })),
+    );
+    await grow(topic.name);
+    const [numbers, records] = [
+      [...keys.keys()],
+      keys.map((key) => toKept(topic.name, { key, value: "" })),
+    ];
+    const found = Promise.withResolvers<readonly number[]>();
+    const store = {
+      id: "box",
+      oldest: async () => ({ topic: topic.name, numbers, records }),
+      lease: async () => "mine",
+      unsure: async () => numbers.at(-1),
+      setUnsure: async () => found.resolve([]),
+      endOf: async () => 0,
+      sent: async (batch: KeptBatch) => found.resolve(batch.numbers),
+      release: async () => {},
+    };
+    const source = connectSource(`http://${server.address}`) as Connected;
+    const sender = startSending(source, store as unknown as OutboxStore, "page", () => false);
+    assert.deepEqual(await found.promise.finally(sender.close), numbers);
+  });
+}
 
 test("produce continues with standard input in a topic that was created again", async () => {
   const topic = await log.createTopic("lines");

@@ -2,11 +2,13 @@
 import { ByteWriter, concat } from "../../base/bytes.ts";
 import { writeOptions } from "../../client-core/produce-request.ts";
 import { encodeTtl, TTL_MS_MAX } from "../../client-core/records.ts";
-import { encodeDuration, FieldCursor, numberIn } from "../../client-core/wire.ts";
+import { contentsOf, encodeDuration, FieldCursor, numberIn } from "../../client-core/wire.ts";
 import {
   DUPLICATE_RECORD_INDEX_TAG,
   DUPLICATE_RECORD_OFFSET_TAG,
   PRODUCE_RESPONSE_DUPLICATE_RECORDS_TAG,
+  PRODUCE_RESPONSE_RECORDS_TAG,
+  PRODUCED_RECORD_PARTITION_TAG,
   RECORD_OPTIONS_DELAY_TAG,
   RECORD_OPTIONS_ID_TAG,
   RECORD_OPTIONS_NOT_BEFORE_UNIX_US_TAG,
@@ -97,11 +99,15 @@ export function resultsOf(
   partition?: number,
 ): Appended[] {
   const duplicates = duplicatesIn(answer);
+  // The original may be in the partition that its key had before the topic grew.
+  const places = duplicates.size > 0 ? contentsOf(answer, PRODUCE_RESPONSE_RECORDS_TAG) : [];
   let nextOffset = firstOffset;
   return Array.from({ length: count }, (_, index) => {
     const offset = duplicates.get(index);
     if (offset !== undefined) {
-      return { offset, time, isDuplicate: true, ...(partition !== undefined && { partition }) };
+      const place = places[index];
+      const home = place ? numberIn(place, PRODUCED_RECORD_PARTITION_TAG) : partition;
+      return { offset, time, isDuplicate: true, ...(home !== undefined && { partition: home }) };
     }
     const own = nextOffset;
     nextOffset += 1;

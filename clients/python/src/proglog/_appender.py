@@ -14,7 +14,7 @@ import math
 import random
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from itertools import accumulate
 from operator import attrgetter
@@ -147,15 +147,16 @@ class Appender:
         appends: Sequence[Append],
         partition: int,
         offsets: Iterable[int],
-        duplicates: Iterable[int],
+        duplicates: Mapping[int, int],
         time_us: int,
     ) -> None:
+        """`duplicates` has the partition of each duplicate's original, by its index."""
         time = from_micros(time_us)
         with OUTCOMES:
             for append, offset in zip(appends, offsets, strict=True):
                 append.offset, append.partition, append.is_duplicate = offset, partition, False
-            for index in duplicates:
-                appends[index].is_duplicate = True
+            for index, home in duplicates.items():
+                appends[index].is_duplicate, appends[index].partition = True, home
             for append in appends:
                 append.time = time
             self._finish(appends)
@@ -468,7 +469,10 @@ class _PartitionQueue:
         self._records_max = min(self._records_max * 9 // 8 + 1, _BATCH_RECORDS_MAX)
         offsets, duplicates = offsets_of(response, len(batch))
         time_us = response.append_time_unix_us
-        self._owner.succeed(batch, self._partition, offsets, duplicates, time_us)
+        # An original may be in the partition that its key had before the topic grew.
+        places = response.records
+        homes = {at: places[at].partition if places else self._partition for at in duplicates}
+        self._owner.succeed(batch, self._partition, offsets, homes, time_us)
 
     def _refuse(self, batch: list[Append], error: LogError) -> None:
         """Fail the records that an error is about. The others are sent again."""

@@ -515,4 +515,5 @@ def check_iterable(records: object) -> None:
 def identity_of(record: Record) -> str:
     """Return `job_identity(record)`, for the modules that `_job` imports."""
     original = record.original_offset
-    return f"{record.partition}-{record.offset if original is None else original}"
+    partition = getattr(record, "_original_partition", record.partition)
+    return f"{partition}-{record.offset if original is None else original}"

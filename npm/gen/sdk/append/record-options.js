@@ -3,7 +3,7 @@
 import { ByteWriter, concat } from "../../base/bytes.js";
 import { writeOptions } from "../../client-core/produce-request.js";
 import { encodeTtl, TTL_MS_MAX } from "../../client-core/records.js";
-import { encodeDuration, FieldCursor, numberIn } from "../../client-core/wire.js";
+import { contentsOf, encodeDuration, FieldCursor, numberIn } from "../../client-core/wire.js";
 import { invalid, toMs, toName } from "../input.js";
 const ID_LENGTH_MAX = 256;
 export const NOTHING_APPENDED = {
@@ -79,11 +79,15 @@ export function optionFields(records) {
 /** The result of each of the `count` records of a batch. */
 export function resultsOf({ firstOffset, time, answer }, count, partition) {
     const duplicates = duplicatesIn(answer);
+    // The original may be in the partition that its key had before the topic grew.
+    const places = duplicates.size > 0 ? contentsOf(answer, /* PRODUCE_RESPONSE_RECORDS_TAG */ 0x52) : [];
     let nextOffset = firstOffset;
     return Array.from({ length: count }, (_, index) => {
         const offset = duplicates.get(index);
         if (offset !== undefined) {
-            return { offset, time, isDuplicate: true, ...(partition !== undefined && { partition }) };
+            const place = places[index];
+            const home = place ? numberIn(place, /* PRODUCED_RECORD_PARTITION_TAG */ 0x08) : partition;
+            return { offset, time, isDuplicate: true, ...(home !== undefined && { partition: home }) };
         }
         const own = nextOffset;
         nextOffset += 1;

@@ -8,7 +8,7 @@ import { DELETIONS } from "./deletions.ts";
 import { EXPIRY } from "./expiry.ts";
 import { FAILING_JOBS } from "./failing-jobs.ts";
 import { FAILOVERS } from "./failovers.ts";
-import { GROWTH } from "./growth.ts";
+import { GROWN_DUPLICATES, GROWTH } from "./growth.ts";
 import { HEALTH } from "./health.ts";
 import { JOB_HANDLES } from "./job-handles.ts";
 import { JOBS } from "./jobs.ts";
@@ -37,6 +37,7 @@ export const SCENARIOS: readonly Scenario[] = [
   JOB_HANDLES,
   CANCELED_JOBS,
   GROWTH,
+  GROWN_DUPLICATES,
   SPLITS,
   ADMINISTRATION,
   FAILOVERS,

@@ -4,6 +4,9 @@ import { numbered, type Scenario } from "../scenario.ts";
 const keyed = (prefix: string, count: number) =>
   numbered(prefix, count).map(({ value = "" }) => ({ key: value, value }));
 
+/** Its key belongs to partition 1 of 2, and to partition 3 of 4. */
+const MOVED = { key: "k14", value: "moved", id: "once" };
+
 const BEFORE = keyed("before", 2);
 const BETWEEN = keyed("between", 12);
 const LAST = { key: "last", value: "last" };
@@ -42,3 +45,21 @@ export const GROWTH: readonly Scenario[] = [1, 2].map((partitions) => ({
     { handled: [...BEFORE, ...ADDED] },
   ],
 }));
+
+export const GROWN_DUPLICATES: readonly Scenario[] = [
+  {
+    name: "a duplicate has the partition of its original after a growth",
+    topic: { partitions: 2, partitioning: "client" },
+    steps: [
+      { op: "append", record: MOVED, ok: { partition: 1, offset: 0 } },
+      { op: "addPartitions", total: 4 },
+      { op: "connect", client: "later" },
+      {
+        op: "append",
+        client: "later",
+        record: MOVED,
+        ok: { partition: 1, offset: 0, isDuplicate: true },
+      },
+    ],
+  },
+];
