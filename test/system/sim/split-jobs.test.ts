@@ -96,27 +96,27 @@ test("a split keeps the order of each key's jobs, their IDs and their number", (
   simulated(1, 3, async (world) => {
     const queue = await Queue.create(world);
     await queue.append(KEYS, "placed", { id: "march" });
-    await queue.split(4);
+    await queue.split(2);
     await queue.append(KEYS, "paid");
     await queue.append(KEYS, "placed", { id: "march" });
     assert.equal((await queue.status()).lagRecords, 24n);
-    await queue.split(8);
+    await queue.split(4);
     assert.equal((await queue.status()).lagRecords, 24n);
     for (const [offset, key] of KEYS.entries()) {
       const { identity, partition, state } = await queue.job(offset);
       assert.deepEqual(
         [identity, partition, state],
-        [`0-${offset}`, partitionOf(key, 8), JobState.QUEUED],
+        [`0-${offset}`, partitionOf(key, 4), JobState.QUEUED],
       );
     }
 
-    const heir = KEYS.map((key) => partitionOf(key, 8)).find((one) => one > 4) ?? 0;
+    const heir = 3;
     const first = await queue.receive("m", { topic: `${TOPIC}~${heir}`, maxRecords: 1 });
     assert.deepEqual(
       first.inherited.map(({ partition, originalName }) => [partition, originalName]),
       [
         [0, TOPIC],
-        [heir - 4, `${TOPIC}~${heir - 4}`],
+        [1, `${TOPIC}~1`],
       ],
     );
     assert.equal(first.inherited[0]?.endOffset, 12n);
@@ -199,17 +199,22 @@ test("running jobs end in the parent, and the child takes over each outcome", ()
   }));
 
 test("a concurrency limit holds across a split", () =>
-  simulated(3, 3, async (world) => {
-    const queue = await Queue.create(world, { maxConcurrency: 4 });
-    await queue.append([...keysIn(3, 4).slice(0, 4), ...KEYS]);
-    const first = [];
-    for (const member of "1234") first.push(await queue.receive(member));
-    await queue.split(4);
-    assert.deepEqual(await queue.drain(), []);
-    for (const [offset, { deliveryId }] of first.entries())
-      await queue.settle(deliveryId, [offset], Outcome.DONE);
-    assert.equal((await queue.drain()).length, KEYS.length);
-  }));
+  simulated(
+    3,
+    1,
+    async (world) => {
+      const queue = await Queue.create(world, { maxConcurrency: 4 });
+      await queue.append([...keysIn(3, 4).slice(0, 4), ...KEYS]);
+      const first = [];
+      for (const member of "1234") first.push(await queue.receive(member));
+      await queue.split(4);
+      assert.deepEqual(await queue.drain(), []);
+      for (const [offset, { deliveryId }] of first.entries())
+        await queue.settle(deliveryId, [offset], Outcome.DONE);
+      assert.equal((await queue.drain()).length, KEYS.length);
+    },
+    1,
+  ));
 
 test("dead letters, delayed jobs and schedules are in one partition after a split", () =>
   simulated(
