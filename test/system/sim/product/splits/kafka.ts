@@ -112,4 +112,5 @@ export const SPLIT_KAFKA = inEachSplitTopic(
       },
     };
   },
+  ({ isForKafka }) => isForKafka,
 );

@@ -61,4 +61,5 @@ export const SPLITTER = inEachSplitTopic(
       },
     };
   },
+  () => true,
 );

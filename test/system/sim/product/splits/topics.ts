@@ -8,6 +8,8 @@ export interface SplitTopic {
   readonly counts: readonly number[];
   /** For each number that it has had, a time before the next split was requested, in milliseconds since 1970. */
   readonly timesMs: Map<number, number>;
+  /** Kafka's transactions use it. Reads do not wait for those, and so may lack acknowledged records. */
+  readonly isForKafka: boolean;
 }
 
 const TOPICS = new WeakMap<ActorContext, readonly SplitTopic[]>();
@@ -18,8 +20,10 @@ export function splitTopicsOf(world: ActorContext): readonly SplitTopic[] {
     [
       [1, 2, world.pick([4, 6])],
       [2, 4],
-    ].map((counts) => ({
-      name: `${UNWATCHED_PREFIX}split-from-${counts[0]}`,
+      [1, 2, 4],
+    ].map((counts, at) => ({
+      name: `${UNWATCHED_PREFIX}split-${at === 2 ? "for-kafka" : `from-${counts[0]}`}`,
+      isForKafka: at === 2,
       counts,
       timesMs: new Map(),
     }));
@@ -27,15 +31,18 @@ export function splitTopicsOf(world: ActorContext): readonly SplitTopic[] {
   return topics;
 }
 
-/** A feature that has one actor for each topic. */
+/** A feature that has one actor for each selected topic. */
 export function inEachSplitTopic(
   counts: readonly string[],
   actorOf: (world: ActorContext, topic: SplitTopic) => Actor,
+  isSelected = ({ isForKafka }: SplitTopic) => !isForKafka,
 ): Feature {
   return {
     counts,
     create(world) {
-      const actors = splitTopicsOf(world).map((topic) => actorOf(world, topic));
+      const actors = splitTopicsOf(world)
+        .filter(isSelected)
+        .map((topic) => actorOf(world, topic));
       const inAll = (step: "prepare" | "run" | "finish") => async () => {
         await Promise.all(actors.map((actor) => actor[step]?.()));
       };
