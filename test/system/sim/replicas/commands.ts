@@ -42,6 +42,18 @@ type Generator = readonly [weight: number, generate: (turn: Turn) => unknown];
 /** `restore.ts` proposes these in their order. */
 const RESTORE: Generator = [0, () => {}];
 
+/** The leaders propose these by themselves. */
+const AFTER_SPLIT: Generator = [0, () => {}];
+
+/** Few runs have a running job at their split, so this stands for a leader's late repetition. */
+function repeatHandover(
+  turn: Turn,
+  step: { kind: "take-over"; outcomes: [] } | { kind: "end-handover" },
+) {
+  const isOver = turn.state.lineage !== undefined && !turn.state.groups.hasHandover;
+  return isOver && turn.proposeToGroup({ ...step, group: turn.group() });
+}
+
 function shortenTombstoneRetention({ isCurrent, leader }: Turn) {
   return isCurrent && leader.handle.update({ deletionRetentionMs: 0, removesTombstones: "" }, []);
 }
@@ -65,8 +77,10 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
   "reset-id-times": [1, ({ leader }) => leader.handle.resetIdTimes()],
   // Only the focus on splits gives it a weight.
   split: [0, splitTopic],
-  "finish-split": [0, () => false],
-  prune: [0, () => false],
+  "finish-split": AFTER_SPLIT,
+  prune: AFTER_SPLIT,
+  "group take-over": [0, (turn) => repeatHandover(turn, { kind: "take-over", outcomes: [] })],
+  "group end-handover": [0, (turn) => repeatHandover(turn, { kind: "end-handover" })],
   "walked-deadlines": [
     1,
     ({ draw, isCurrent, leader }) =>

@@ -57,7 +57,11 @@ export const FOCUSES = {
       "transaction end": 5,
     },
   },
-  splits: { settings: {}, weights: { split: 2 }, keepsUsual: true },
+  splits: {
+    settings: {},
+    weights: { split: 2, "group take-over": 1, "group end-handover": 1 },
+    keepsUsual: true,
+  },
 } as const satisfies Record<string, Focus>;
 
 export type FocusName = keyof typeof FOCUSES;
