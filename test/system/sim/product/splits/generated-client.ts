@@ -7,13 +7,15 @@ import {
   KeyOrder,
   LogService,
 } from "../../../../../src/gen/proglog/v1/log_service_pb.ts";
-import { ReadDirection } from "../../../../../src/gen/proglog/v1/record_pb.ts";
+import { ReadConsistency, ReadDirection } from "../../../../../src/gen/proglog/v1/record_pb.ts";
 import type { ActorContext } from "../actor-context.ts";
-import { inEachSplitTopic, insistOn } from "./topics.ts";
+import { inEachSplitTopic } from "./topics.ts";
 
 const PREFIX = "api/";
 const KEYS = Array.from({ length: 10 }, (_, at) => `${PREFIX}${at}`);
 const OF_PREFIX = { key: Buffer.from(PREFIX), keyIsPrefix: true };
+/** By default, a read ends before the open transaction of a Kafka producer. */
+const LINEARIZABLE = { consistency: ReadConsistency.LINEARIZABLE };
 const TIMEOUT = { timeoutMs: 10_000 };
 
 /** No fault causes these, so a program that uses only names, keys and cursors must never get one. */
@@ -136,14 +138,17 @@ export const SPLIT_GENERATED_CLIENT = inEachSplitTopic(
       );
     const readBackwards = async () => {
       const before = [...acknowledged];
-      const seen = await readAll({ direction: ReadDirection.NEWEST_FIRST, maxRecords: 20 }, 4_000);
+      const seen = await readAll(
+        { ...LINEARIZABLE, direction: ReadDirection.NEWEST_FIRST, maxRecords: 20 },
+        4_000,
+      );
       checkIncludes("A history", countsOf("A history", seen.reverse()), before);
       world.count("split: history read backwards");
     };
     const list = async () => {
       const before = [...acknowledged];
       const order = world.pick([KeyOrder.UNSPECIFIED, KeyOrder.ASCENDING]);
-      const request = { topic, keyPrefix: OF_PREFIX.key, order, pageSize: 3 };
+      const request = { ...LINEARIZABLE, topic, keyPrefix: OF_PREFIX.key, order, pageSize: 3 };
       const listed: Seen[] = [];
       let [pageToken, cursor] = ["", ""];
       do {
@@ -197,13 +202,10 @@ export const SPLIT_GENERATED_CLIENT = inEachSplitTopic(
         ]);
       },
       async finish() {
-        for (const next of pagers)
-          await insistOn(world, `read all of ${topic}`, async () => {
-            while (!(await next(0)));
-          });
         for (const { what, keys, seen, from } of readers) {
           const wanted = KEYS.map((key, at) => (keys.includes(key) ? acknowledged[at] : 0));
           await world.insist(`finish with ${topic}`, async () => {
+            for (const next of pagers) await next(0);
             const counts = countsOf(what, seen, from);
             return `${counts}` === `${wanted}` ? undefined : `${what} has ${counts} of ${wanted}`;
           });
