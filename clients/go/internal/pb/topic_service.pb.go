@@ -564,6 +564,7 @@ type TopicStatus struct {
 	OpenTransactions     *TransactionSummary    `protobuf:"bytes,11,opt,name=open_transactions,json=openTransactions,proto3" json:"open_transactions,omitempty"`
 	KeyErasure           *KeyErasureStatus      `protobuf:"bytes,12,opt,name=key_erasure,json=keyErasure,proto3" json:"key_erasure,omitempty"`
 	Split                *SplitStatus           `protobuf:"bytes,13,opt,name=split,proto3" json:"split,omitempty"`
+	DividedOffsets       *DividedOffsets        `protobuf:"bytes,14,opt,name=divided_offsets,json=dividedOffsets,proto3" json:"divided_offsets,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -682,6 +683,73 @@ func (x *TopicStatus) GetSplit() *SplitStatus {
 	return nil
 }
 
+func (x *TopicStatus) GetDividedOffsets() *DividedOffsets {
+	if x != nil {
+		return x.DividedOffsets
+	}
+	return nil
+}
+
+type DividedOffsets struct {
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	EndOffset          uint64                 `protobuf:"varint,1,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	Parent             *uint32                `protobuf:"varint,2,opt,name=parent,proto3,oneof" json:"parent,omitempty"`
+	InheritedEndOffset uint64                 `protobuf:"varint,3,opt,name=inherited_end_offset,json=inheritedEndOffset,proto3" json:"inherited_end_offset,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *DividedOffsets) Reset() {
+	*x = DividedOffsets{}
+	mi := &file_proglog_go_topic_service_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DividedOffsets) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DividedOffsets) ProtoMessage() {}
+
+func (x *DividedOffsets) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_topic_service_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DividedOffsets.ProtoReflect.Descriptor instead.
+func (*DividedOffsets) Descriptor() ([]byte, []int) {
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *DividedOffsets) GetEndOffset() uint64 {
+	if x != nil {
+		return x.EndOffset
+	}
+	return 0
+}
+
+func (x *DividedOffsets) GetParent() uint32 {
+	if x != nil && x.Parent != nil {
+		return *x.Parent
+	}
+	return 0
+}
+
+func (x *DividedOffsets) GetInheritedEndOffset() uint64 {
+	if x != nil {
+		return x.InheritedEndOffset
+	}
+	return 0
+}
+
 type SplitStatus struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Pruning         bool                   `protobuf:"varint,1,opt,name=pruning,proto3" json:"pruning,omitempty"`
@@ -693,7 +761,7 @@ type SplitStatus struct {
 
 func (x *SplitStatus) Reset() {
 	*x = SplitStatus{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[4]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -705,7 +773,7 @@ func (x *SplitStatus) String() string {
 func (*SplitStatus) ProtoMessage() {}
 
 func (x *SplitStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[4]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -718,7 +786,7 @@ func (x *SplitStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitStatus.ProtoReflect.Descriptor instead.
 func (*SplitStatus) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{4}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SplitStatus) GetPruning() bool {
@@ -752,7 +820,7 @@ type SplitReplica struct {
 
 func (x *SplitReplica) Reset() {
 	*x = SplitReplica{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -764,7 +832,7 @@ func (x *SplitReplica) String() string {
 func (*SplitReplica) ProtoMessage() {}
 
 func (x *SplitReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -777,7 +845,7 @@ func (x *SplitReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitReplica.ProtoReflect.Descriptor instead.
 func (*SplitReplica) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{5}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SplitReplica) GetServerId() string {
@@ -809,7 +877,7 @@ type KeyErasureStatus struct {
 
 func (x *KeyErasureStatus) Reset() {
 	*x = KeyErasureStatus{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -821,7 +889,7 @@ func (x *KeyErasureStatus) String() string {
 func (*KeyErasureStatus) ProtoMessage() {}
 
 func (x *KeyErasureStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -834,7 +902,7 @@ func (x *KeyErasureStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyErasureStatus.ProtoReflect.Descriptor instead.
 func (*KeyErasureStatus) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{6}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *KeyErasureStatus) GetErasedOffset() uint64 {
@@ -896,7 +964,7 @@ type UnfinishedJob struct {
 
 func (x *UnfinishedJob) Reset() {
 	*x = UnfinishedJob{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -908,7 +976,7 @@ func (x *UnfinishedJob) String() string {
 func (*UnfinishedJob) ProtoMessage() {}
 
 func (x *UnfinishedJob) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -921,7 +989,7 @@ func (x *UnfinishedJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfinishedJob.ProtoReflect.Descriptor instead.
 func (*UnfinishedJob) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{7}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *UnfinishedJob) GetGroup() string {
@@ -949,7 +1017,7 @@ type TransactionSummary struct {
 
 func (x *TransactionSummary) Reset() {
 	*x = TransactionSummary{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -961,7 +1029,7 @@ func (x *TransactionSummary) String() string {
 func (*TransactionSummary) ProtoMessage() {}
 
 func (x *TransactionSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -974,7 +1042,7 @@ func (x *TransactionSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionSummary.ProtoReflect.Descriptor instead.
 func (*TransactionSummary) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{8}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TransactionSummary) GetCount() uint32 {
@@ -1011,7 +1079,7 @@ type ArchiveVerification struct {
 
 func (x *ArchiveVerification) Reset() {
 	*x = ArchiveVerification{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1023,7 +1091,7 @@ func (x *ArchiveVerification) String() string {
 func (*ArchiveVerification) ProtoMessage() {}
 
 func (x *ArchiveVerification) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1036,7 +1104,7 @@ func (x *ArchiveVerification) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveVerification.ProtoReflect.Descriptor instead.
 func (*ArchiveVerification) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{9}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ArchiveVerification) GetKnown() bool {
@@ -1084,7 +1152,7 @@ type DamagedRange struct {
 
 func (x *DamagedRange) Reset() {
 	*x = DamagedRange{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1096,7 +1164,7 @@ func (x *DamagedRange) String() string {
 func (*DamagedRange) ProtoMessage() {}
 
 func (x *DamagedRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1109,7 +1177,7 @@ func (x *DamagedRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedRange.ProtoReflect.Descriptor instead.
 func (*DamagedRange) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{10}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DamagedRange) GetFirstOffset() uint64 {
@@ -1138,7 +1206,7 @@ type DeduplicationStatus struct {
 
 func (x *DeduplicationStatus) Reset() {
 	*x = DeduplicationStatus{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1150,7 +1218,7 @@ func (x *DeduplicationStatus) String() string {
 func (*DeduplicationStatus) ProtoMessage() {}
 
 func (x *DeduplicationStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1163,7 +1231,7 @@ func (x *DeduplicationStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeduplicationStatus.ProtoReflect.Descriptor instead.
 func (*DeduplicationStatus) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{11}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DeduplicationStatus) GetIds() uint64 {
@@ -1207,7 +1275,7 @@ type CompactionStatus struct {
 
 func (x *CompactionStatus) Reset() {
 	*x = CompactionStatus{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1219,7 +1287,7 @@ func (x *CompactionStatus) String() string {
 func (*CompactionStatus) ProtoMessage() {}
 
 func (x *CompactionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1232,7 +1300,7 @@ func (x *CompactionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactionStatus.ProtoReflect.Descriptor instead.
 func (*CompactionStatus) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{12}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CompactionStatus) GetCleanOffset() uint64 {
@@ -1281,7 +1349,7 @@ type CreateTopicRequest struct {
 
 func (x *CreateTopicRequest) Reset() {
 	*x = CreateTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1293,7 +1361,7 @@ func (x *CreateTopicRequest) String() string {
 func (*CreateTopicRequest) ProtoMessage() {}
 
 func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1306,7 +1374,7 @@ func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicRequest.ProtoReflect.Descriptor instead.
 func (*CreateTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{13}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CreateTopicRequest) GetTopic() string {
@@ -1339,7 +1407,7 @@ type CreateTopicResponse struct {
 
 func (x *CreateTopicResponse) Reset() {
 	*x = CreateTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1351,7 +1419,7 @@ func (x *CreateTopicResponse) String() string {
 func (*CreateTopicResponse) ProtoMessage() {}
 
 func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1364,7 +1432,7 @@ func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicResponse.ProtoReflect.Descriptor instead.
 func (*CreateTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{14}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CreateTopicResponse) GetTopic() *Topic {
@@ -1386,7 +1454,7 @@ type GetTopicRequest struct {
 
 func (x *GetTopicRequest) Reset() {
 	*x = GetTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1398,7 +1466,7 @@ func (x *GetTopicRequest) String() string {
 func (*GetTopicRequest) ProtoMessage() {}
 
 func (x *GetTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1411,7 +1479,7 @@ func (x *GetTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicRequest.ProtoReflect.Descriptor instead.
 func (*GetTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{15}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetTopicRequest) GetTopic() string {
@@ -1447,7 +1515,7 @@ type GetTopicResponse struct {
 
 func (x *GetTopicResponse) Reset() {
 	*x = GetTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1459,7 +1527,7 @@ func (x *GetTopicResponse) String() string {
 func (*GetTopicResponse) ProtoMessage() {}
 
 func (x *GetTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1472,7 +1540,7 @@ func (x *GetTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicResponse.ProtoReflect.Descriptor instead.
 func (*GetTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{16}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetTopicResponse) GetTopic() *Topic {
@@ -1507,7 +1575,7 @@ type ListTopicsRequest struct {
 
 func (x *ListTopicsRequest) Reset() {
 	*x = ListTopicsRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1519,7 +1587,7 @@ func (x *ListTopicsRequest) String() string {
 func (*ListTopicsRequest) ProtoMessage() {}
 
 func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1532,7 +1600,7 @@ func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{17}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListTopicsRequest) GetPageSize() int32 {
@@ -1566,7 +1634,7 @@ type ListTopicsResponse struct {
 
 func (x *ListTopicsResponse) Reset() {
 	*x = ListTopicsResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1578,7 +1646,7 @@ func (x *ListTopicsResponse) String() string {
 func (*ListTopicsResponse) ProtoMessage() {}
 
 func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1591,7 +1659,7 @@ func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{18}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListTopicsResponse) GetTopics() []*Topic {
@@ -1620,7 +1688,7 @@ type UpdateTopicRequest struct {
 
 func (x *UpdateTopicRequest) Reset() {
 	*x = UpdateTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1632,7 +1700,7 @@ func (x *UpdateTopicRequest) String() string {
 func (*UpdateTopicRequest) ProtoMessage() {}
 
 func (x *UpdateTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1645,7 +1713,7 @@ func (x *UpdateTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTopicRequest.ProtoReflect.Descriptor instead.
 func (*UpdateTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{19}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *UpdateTopicRequest) GetTopic() string {
@@ -1685,7 +1753,7 @@ type UpdateTopicResponse struct {
 
 func (x *UpdateTopicResponse) Reset() {
 	*x = UpdateTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1697,7 +1765,7 @@ func (x *UpdateTopicResponse) String() string {
 func (*UpdateTopicResponse) ProtoMessage() {}
 
 func (x *UpdateTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1710,7 +1778,7 @@ func (x *UpdateTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTopicResponse.ProtoReflect.Descriptor instead.
 func (*UpdateTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{20}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *UpdateTopicResponse) GetTopic() *Topic {
@@ -1732,7 +1800,7 @@ type AddPartitionsRequest struct {
 
 func (x *AddPartitionsRequest) Reset() {
 	*x = AddPartitionsRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1744,7 +1812,7 @@ func (x *AddPartitionsRequest) String() string {
 func (*AddPartitionsRequest) ProtoMessage() {}
 
 func (x *AddPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1757,7 +1825,7 @@ func (x *AddPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*AddPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{21}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AddPartitionsRequest) GetTopic() string {
@@ -1797,7 +1865,7 @@ type AddPartitionsResponse struct {
 
 func (x *AddPartitionsResponse) Reset() {
 	*x = AddPartitionsResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1809,7 +1877,7 @@ func (x *AddPartitionsResponse) String() string {
 func (*AddPartitionsResponse) ProtoMessage() {}
 
 func (x *AddPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1822,7 +1890,7 @@ func (x *AddPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*AddPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{22}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AddPartitionsResponse) GetPreviousPartitions() uint32 {
@@ -1842,7 +1910,7 @@ type DeleteTopicRequest struct {
 
 func (x *DeleteTopicRequest) Reset() {
 	*x = DeleteTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1854,7 +1922,7 @@ func (x *DeleteTopicRequest) String() string {
 func (*DeleteTopicRequest) ProtoMessage() {}
 
 func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1867,7 +1935,7 @@ func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{23}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DeleteTopicRequest) GetTopic() string {
@@ -1893,7 +1961,7 @@ type DeleteTopicResponse struct {
 
 func (x *DeleteTopicResponse) Reset() {
 	*x = DeleteTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1905,7 +1973,7 @@ func (x *DeleteTopicResponse) String() string {
 func (*DeleteTopicResponse) ProtoMessage() {}
 
 func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1918,7 +1986,7 @@ func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{24}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DeleteTopicResponse) GetUnarchivedPartitions() []string {
@@ -1940,7 +2008,7 @@ type TrimTopicRequest struct {
 
 func (x *TrimTopicRequest) Reset() {
 	*x = TrimTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1952,7 +2020,7 @@ func (x *TrimTopicRequest) String() string {
 func (*TrimTopicRequest) ProtoMessage() {}
 
 func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1965,7 +2033,7 @@ func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimTopicRequest.ProtoReflect.Descriptor instead.
 func (*TrimTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{25}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TrimTopicRequest) GetTopic() string {
@@ -2006,7 +2074,7 @@ type TrimTopicResponse struct {
 
 func (x *TrimTopicResponse) Reset() {
 	*x = TrimTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2018,7 +2086,7 @@ func (x *TrimTopicResponse) String() string {
 func (*TrimTopicResponse) ProtoMessage() {}
 
 func (x *TrimTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2031,7 +2099,7 @@ func (x *TrimTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimTopicResponse.ProtoReflect.Descriptor instead.
 func (*TrimTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{26}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TrimTopicResponse) GetFirstOffset() uint64 {
@@ -2060,7 +2128,7 @@ type EraseDeletedKeysRequest struct {
 
 func (x *EraseDeletedKeysRequest) Reset() {
 	*x = EraseDeletedKeysRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2072,7 +2140,7 @@ func (x *EraseDeletedKeysRequest) String() string {
 func (*EraseDeletedKeysRequest) ProtoMessage() {}
 
 func (x *EraseDeletedKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2085,7 +2153,7 @@ func (x *EraseDeletedKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseDeletedKeysRequest.ProtoReflect.Descriptor instead.
 func (*EraseDeletedKeysRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{27}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *EraseDeletedKeysRequest) GetTopic() string {
@@ -2124,7 +2192,7 @@ type EraseDeletedKeysResponse struct {
 
 func (x *EraseDeletedKeysResponse) Reset() {
 	*x = EraseDeletedKeysResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[28]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2136,7 +2204,7 @@ func (x *EraseDeletedKeysResponse) String() string {
 func (*EraseDeletedKeysResponse) ProtoMessage() {}
 
 func (x *EraseDeletedKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[28]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2149,7 +2217,7 @@ func (x *EraseDeletedKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseDeletedKeysResponse.ProtoReflect.Descriptor instead.
 func (*EraseDeletedKeysResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{28}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{29}
 }
 
 type FindOffsetRequest struct {
@@ -2167,7 +2235,7 @@ type FindOffsetRequest struct {
 
 func (x *FindOffsetRequest) Reset() {
 	*x = FindOffsetRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[29]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2179,7 +2247,7 @@ func (x *FindOffsetRequest) String() string {
 func (*FindOffsetRequest) ProtoMessage() {}
 
 func (x *FindOffsetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[29]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2192,7 +2260,7 @@ func (x *FindOffsetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindOffsetRequest.ProtoReflect.Descriptor instead.
 func (*FindOffsetRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{29}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *FindOffsetRequest) GetTopic() string {
@@ -2264,7 +2332,7 @@ type FindOffsetResponse struct {
 
 func (x *FindOffsetResponse) Reset() {
 	*x = FindOffsetResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[30]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2276,7 +2344,7 @@ func (x *FindOffsetResponse) String() string {
 func (*FindOffsetResponse) ProtoMessage() {}
 
 func (x *FindOffsetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[30]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2289,7 +2357,7 @@ func (x *FindOffsetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindOffsetResponse.ProtoReflect.Descriptor instead.
 func (*FindOffsetResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{30}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *FindOffsetResponse) GetOffset() uint64 {
@@ -2344,7 +2412,7 @@ type GetSchemaRequest struct {
 
 func (x *GetSchemaRequest) Reset() {
 	*x = GetSchemaRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[31]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2356,7 +2424,7 @@ func (x *GetSchemaRequest) String() string {
 func (*GetSchemaRequest) ProtoMessage() {}
 
 func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[31]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2369,7 +2437,7 @@ func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaRequest.ProtoReflect.Descriptor instead.
 func (*GetSchemaRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{31}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GetSchemaRequest) GetTopic() string {
@@ -2395,7 +2463,7 @@ type GetSchemaResponse struct {
 
 func (x *GetSchemaResponse) Reset() {
 	*x = GetSchemaResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[32]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2407,7 +2475,7 @@ func (x *GetSchemaResponse) String() string {
 func (*GetSchemaResponse) ProtoMessage() {}
 
 func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[32]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2420,7 +2488,7 @@ func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaResponse.ProtoReflect.Descriptor instead.
 func (*GetSchemaResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{32}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GetSchemaResponse) GetSchema() *RegistryEntry {
@@ -2441,7 +2509,7 @@ type RegistryEntry struct {
 
 func (x *RegistryEntry) Reset() {
 	*x = RegistryEntry{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[33]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2453,7 +2521,7 @@ func (x *RegistryEntry) String() string {
 func (*RegistryEntry) ProtoMessage() {}
 
 func (x *RegistryEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[33]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2466,7 +2534,7 @@ func (x *RegistryEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryEntry.ProtoReflect.Descriptor instead.
 func (*RegistryEntry) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{33}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RegistryEntry) GetType() string {
@@ -2552,7 +2620,7 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12/\n" +
 	"\x06status\x18\x02 \x01(\v2\x17.proglog_go.TopicStatusR\x06status\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12'\n" +
-	"\x0fsettings_differ\x18\x04 \x01(\bR\x0esettingsDiffer\"\xba\x05\n" +
+	"\x0fsettings_differ\x18\x04 \x01(\bR\x0esettingsDiffer\"\xff\x05\n" +
 	"\vTopicStatus\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x04R\n" +
@@ -2570,8 +2638,15 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\x11open_transactions\x18\v \x01(\v2\x1e.proglog_go.TransactionSummaryR\x10openTransactions\x12=\n" +
 	"\vkey_erasure\x18\f \x01(\v2\x1c.proglog_go.KeyErasureStatusR\n" +
 	"keyErasure\x12-\n" +
-	"\x05split\x18\r \x01(\v2\x17.proglog_go.SplitStatusR\x05splitB\x1b\n" +
-	"\x19_last_append_time_unix_us\"\x88\x01\n" +
+	"\x05split\x18\r \x01(\v2\x17.proglog_go.SplitStatusR\x05split\x12C\n" +
+	"\x0fdivided_offsets\x18\x0e \x01(\v2\x1a.proglog_go.DividedOffsetsR\x0edividedOffsetsB\x1b\n" +
+	"\x19_last_append_time_unix_us\"\x89\x01\n" +
+	"\x0eDividedOffsets\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x01 \x01(\x04R\tendOffset\x12\x1b\n" +
+	"\x06parent\x18\x02 \x01(\rH\x00R\x06parent\x88\x01\x01\x120\n" +
+	"\x14inherited_end_offset\x18\x03 \x01(\x04R\x12inheritedEndOffsetB\t\n" +
+	"\a_parent\"\x88\x01\n" +
 	"\vSplitStatus\x12\x18\n" +
 	"\apruning\x18\x01 \x01(\bR\apruning\x12)\n" +
 	"\x10awaited_outcomes\x18\x02 \x01(\rR\x0fawaitedOutcomes\x124\n" +
@@ -2756,7 +2831,7 @@ func file_proglog_go_topic_service_proto_rawDescGZIP() []byte {
 }
 
 var file_proglog_go_topic_service_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_proglog_go_topic_service_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_proglog_go_topic_service_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_proglog_go_topic_service_proto_goTypes = []any{
 	(KeyIndexMode)(0),                // 0: proglog_go.KeyIndexMode
 	(Partitioning)(0),                // 1: proglog_go.Partitioning
@@ -2765,107 +2840,109 @@ var file_proglog_go_topic_service_proto_goTypes = []any{
 	(*TopicSettings)(nil),            // 4: proglog_go.TopicSettings
 	(*PartitionStatus)(nil),          // 5: proglog_go.PartitionStatus
 	(*TopicStatus)(nil),              // 6: proglog_go.TopicStatus
-	(*SplitStatus)(nil),              // 7: proglog_go.SplitStatus
-	(*SplitReplica)(nil),             // 8: proglog_go.SplitReplica
-	(*KeyErasureStatus)(nil),         // 9: proglog_go.KeyErasureStatus
-	(*UnfinishedJob)(nil),            // 10: proglog_go.UnfinishedJob
-	(*TransactionSummary)(nil),       // 11: proglog_go.TransactionSummary
-	(*ArchiveVerification)(nil),      // 12: proglog_go.ArchiveVerification
-	(*DamagedRange)(nil),             // 13: proglog_go.DamagedRange
-	(*DeduplicationStatus)(nil),      // 14: proglog_go.DeduplicationStatus
-	(*CompactionStatus)(nil),         // 15: proglog_go.CompactionStatus
-	(*CreateTopicRequest)(nil),       // 16: proglog_go.CreateTopicRequest
-	(*CreateTopicResponse)(nil),      // 17: proglog_go.CreateTopicResponse
-	(*GetTopicRequest)(nil),          // 18: proglog_go.GetTopicRequest
-	(*GetTopicResponse)(nil),         // 19: proglog_go.GetTopicResponse
-	(*ListTopicsRequest)(nil),        // 20: proglog_go.ListTopicsRequest
-	(*ListTopicsResponse)(nil),       // 21: proglog_go.ListTopicsResponse
-	(*UpdateTopicRequest)(nil),       // 22: proglog_go.UpdateTopicRequest
-	(*UpdateTopicResponse)(nil),      // 23: proglog_go.UpdateTopicResponse
-	(*AddPartitionsRequest)(nil),     // 24: proglog_go.AddPartitionsRequest
-	(*AddPartitionsResponse)(nil),    // 25: proglog_go.AddPartitionsResponse
-	(*DeleteTopicRequest)(nil),       // 26: proglog_go.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),      // 27: proglog_go.DeleteTopicResponse
-	(*TrimTopicRequest)(nil),         // 28: proglog_go.TrimTopicRequest
-	(*TrimTopicResponse)(nil),        // 29: proglog_go.TrimTopicResponse
-	(*EraseDeletedKeysRequest)(nil),  // 30: proglog_go.EraseDeletedKeysRequest
-	(*EraseDeletedKeysResponse)(nil), // 31: proglog_go.EraseDeletedKeysResponse
-	(*FindOffsetRequest)(nil),        // 32: proglog_go.FindOffsetRequest
-	(*FindOffsetResponse)(nil),       // 33: proglog_go.FindOffsetResponse
-	(*GetSchemaRequest)(nil),         // 34: proglog_go.GetSchemaRequest
-	(*GetSchemaResponse)(nil),        // 35: proglog_go.GetSchemaResponse
-	(*RegistryEntry)(nil),            // 36: proglog_go.RegistryEntry
-	(*timestamppb.Timestamp)(nil),    // 37: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),      // 38: google.protobuf.Duration
-	(*LeaderHint)(nil),               // 39: proglog_go.LeaderHint
-	(ReadConsistency)(0),             // 40: proglog_go.ReadConsistency
-	(*fieldmaskpb.FieldMask)(nil),    // 41: google.protobuf.FieldMask
+	(*DividedOffsets)(nil),           // 7: proglog_go.DividedOffsets
+	(*SplitStatus)(nil),              // 8: proglog_go.SplitStatus
+	(*SplitReplica)(nil),             // 9: proglog_go.SplitReplica
+	(*KeyErasureStatus)(nil),         // 10: proglog_go.KeyErasureStatus
+	(*UnfinishedJob)(nil),            // 11: proglog_go.UnfinishedJob
+	(*TransactionSummary)(nil),       // 12: proglog_go.TransactionSummary
+	(*ArchiveVerification)(nil),      // 13: proglog_go.ArchiveVerification
+	(*DamagedRange)(nil),             // 14: proglog_go.DamagedRange
+	(*DeduplicationStatus)(nil),      // 15: proglog_go.DeduplicationStatus
+	(*CompactionStatus)(nil),         // 16: proglog_go.CompactionStatus
+	(*CreateTopicRequest)(nil),       // 17: proglog_go.CreateTopicRequest
+	(*CreateTopicResponse)(nil),      // 18: proglog_go.CreateTopicResponse
+	(*GetTopicRequest)(nil),          // 19: proglog_go.GetTopicRequest
+	(*GetTopicResponse)(nil),         // 20: proglog_go.GetTopicResponse
+	(*ListTopicsRequest)(nil),        // 21: proglog_go.ListTopicsRequest
+	(*ListTopicsResponse)(nil),       // 22: proglog_go.ListTopicsResponse
+	(*UpdateTopicRequest)(nil),       // 23: proglog_go.UpdateTopicRequest
+	(*UpdateTopicResponse)(nil),      // 24: proglog_go.UpdateTopicResponse
+	(*AddPartitionsRequest)(nil),     // 25: proglog_go.AddPartitionsRequest
+	(*AddPartitionsResponse)(nil),    // 26: proglog_go.AddPartitionsResponse
+	(*DeleteTopicRequest)(nil),       // 27: proglog_go.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),      // 28: proglog_go.DeleteTopicResponse
+	(*TrimTopicRequest)(nil),         // 29: proglog_go.TrimTopicRequest
+	(*TrimTopicResponse)(nil),        // 30: proglog_go.TrimTopicResponse
+	(*EraseDeletedKeysRequest)(nil),  // 31: proglog_go.EraseDeletedKeysRequest
+	(*EraseDeletedKeysResponse)(nil), // 32: proglog_go.EraseDeletedKeysResponse
+	(*FindOffsetRequest)(nil),        // 33: proglog_go.FindOffsetRequest
+	(*FindOffsetResponse)(nil),       // 34: proglog_go.FindOffsetResponse
+	(*GetSchemaRequest)(nil),         // 35: proglog_go.GetSchemaRequest
+	(*GetSchemaResponse)(nil),        // 36: proglog_go.GetSchemaResponse
+	(*RegistryEntry)(nil),            // 37: proglog_go.RegistryEntry
+	(*timestamppb.Timestamp)(nil),    // 38: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),      // 39: google.protobuf.Duration
+	(*LeaderHint)(nil),               // 40: proglog_go.LeaderHint
+	(ReadConsistency)(0),             // 41: proglog_go.ReadConsistency
+	(*fieldmaskpb.FieldMask)(nil),    // 42: google.protobuf.FieldMask
 }
 var file_proglog_go_topic_service_proto_depIdxs = []int32{
-	37, // 0: proglog_go.Topic.create_time:type_name -> google.protobuf.Timestamp
+	38, // 0: proglog_go.Topic.create_time:type_name -> google.protobuf.Timestamp
 	4,  // 1: proglog_go.Topic.settings:type_name -> proglog_go.TopicSettings
 	4,  // 2: proglog_go.Topic.effective_settings:type_name -> proglog_go.TopicSettings
-	38, // 3: proglog_go.TopicSettings.retention_age:type_name -> google.protobuf.Duration
-	38, // 4: proglog_go.TopicSettings.compaction_min_lag:type_name -> google.protobuf.Duration
-	38, // 5: proglog_go.TopicSettings.compaction_max_lag:type_name -> google.protobuf.Duration
-	38, // 6: proglog_go.TopicSettings.deletion_retention:type_name -> google.protobuf.Duration
-	38, // 7: proglog_go.TopicSettings.deduplication_window:type_name -> google.protobuf.Duration
-	38, // 8: proglog_go.TopicSettings.max_delay:type_name -> google.protobuf.Duration
+	39, // 3: proglog_go.TopicSettings.retention_age:type_name -> google.protobuf.Duration
+	39, // 4: proglog_go.TopicSettings.compaction_min_lag:type_name -> google.protobuf.Duration
+	39, // 5: proglog_go.TopicSettings.compaction_max_lag:type_name -> google.protobuf.Duration
+	39, // 6: proglog_go.TopicSettings.deletion_retention:type_name -> google.protobuf.Duration
+	39, // 7: proglog_go.TopicSettings.deduplication_window:type_name -> google.protobuf.Duration
+	39, // 8: proglog_go.TopicSettings.max_delay:type_name -> google.protobuf.Duration
 	1,  // 9: proglog_go.TopicSettings.partitioning:type_name -> proglog_go.Partitioning
 	0,  // 10: proglog_go.TopicSettings.key_index:type_name -> proglog_go.KeyIndexMode
-	38, // 11: proglog_go.TopicSettings.key_ttl:type_name -> google.protobuf.Duration
+	39, // 11: proglog_go.TopicSettings.key_ttl:type_name -> google.protobuf.Duration
 	6,  // 12: proglog_go.PartitionStatus.status:type_name -> proglog_go.TopicStatus
-	39, // 13: proglog_go.TopicStatus.leader:type_name -> proglog_go.LeaderHint
-	15, // 14: proglog_go.TopicStatus.compaction:type_name -> proglog_go.CompactionStatus
-	14, // 15: proglog_go.TopicStatus.deduplication:type_name -> proglog_go.DeduplicationStatus
-	12, // 16: proglog_go.TopicStatus.archive_verification:type_name -> proglog_go.ArchiveVerification
-	11, // 17: proglog_go.TopicStatus.open_transactions:type_name -> proglog_go.TransactionSummary
-	9,  // 18: proglog_go.TopicStatus.key_erasure:type_name -> proglog_go.KeyErasureStatus
-	7,  // 19: proglog_go.TopicStatus.split:type_name -> proglog_go.SplitStatus
-	8,  // 20: proglog_go.SplitStatus.replicas:type_name -> proglog_go.SplitReplica
-	2,  // 21: proglog_go.KeyErasureStatus.waiting_for:type_name -> proglog_go.KeyErasureWait
-	10, // 22: proglog_go.KeyErasureStatus.unfinished_jobs:type_name -> proglog_go.UnfinishedJob
-	38, // 23: proglog_go.TransactionSummary.oldest_age:type_name -> google.protobuf.Duration
-	13, // 24: proglog_go.ArchiveVerification.damaged_ranges:type_name -> proglog_go.DamagedRange
-	38, // 25: proglog_go.DeduplicationStatus.shortened_window:type_name -> google.protobuf.Duration
-	4,  // 26: proglog_go.CreateTopicRequest.settings:type_name -> proglog_go.TopicSettings
-	3,  // 27: proglog_go.CreateTopicResponse.topic:type_name -> proglog_go.Topic
-	40, // 28: proglog_go.GetTopicRequest.consistency:type_name -> proglog_go.ReadConsistency
-	3,  // 29: proglog_go.GetTopicResponse.topic:type_name -> proglog_go.Topic
-	6,  // 30: proglog_go.GetTopicResponse.status:type_name -> proglog_go.TopicStatus
-	5,  // 31: proglog_go.GetTopicResponse.partitions:type_name -> proglog_go.PartitionStatus
-	3,  // 32: proglog_go.ListTopicsResponse.topics:type_name -> proglog_go.Topic
-	4,  // 33: proglog_go.UpdateTopicRequest.settings:type_name -> proglog_go.TopicSettings
-	41, // 34: proglog_go.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
-	3,  // 35: proglog_go.UpdateTopicResponse.topic:type_name -> proglog_go.Topic
-	1,  // 36: proglog_go.AddPartitionsRequest.partitioning:type_name -> proglog_go.Partitioning
-	40, // 37: proglog_go.FindOffsetRequest.consistency:type_name -> proglog_go.ReadConsistency
-	36, // 38: proglog_go.GetSchemaResponse.schema:type_name -> proglog_go.RegistryEntry
-	16, // 39: proglog_go.TopicService.CreateTopic:input_type -> proglog_go.CreateTopicRequest
-	18, // 40: proglog_go.TopicService.GetTopic:input_type -> proglog_go.GetTopicRequest
-	20, // 41: proglog_go.TopicService.ListTopics:input_type -> proglog_go.ListTopicsRequest
-	22, // 42: proglog_go.TopicService.UpdateTopic:input_type -> proglog_go.UpdateTopicRequest
-	24, // 43: proglog_go.TopicService.AddPartitions:input_type -> proglog_go.AddPartitionsRequest
-	26, // 44: proglog_go.TopicService.DeleteTopic:input_type -> proglog_go.DeleteTopicRequest
-	28, // 45: proglog_go.TopicService.TrimTopic:input_type -> proglog_go.TrimTopicRequest
-	30, // 46: proglog_go.TopicService.EraseDeletedKeys:input_type -> proglog_go.EraseDeletedKeysRequest
-	32, // 47: proglog_go.TopicService.FindOffset:input_type -> proglog_go.FindOffsetRequest
-	34, // 48: proglog_go.TopicService.GetSchema:input_type -> proglog_go.GetSchemaRequest
-	17, // 49: proglog_go.TopicService.CreateTopic:output_type -> proglog_go.CreateTopicResponse
-	19, // 50: proglog_go.TopicService.GetTopic:output_type -> proglog_go.GetTopicResponse
-	21, // 51: proglog_go.TopicService.ListTopics:output_type -> proglog_go.ListTopicsResponse
-	23, // 52: proglog_go.TopicService.UpdateTopic:output_type -> proglog_go.UpdateTopicResponse
-	25, // 53: proglog_go.TopicService.AddPartitions:output_type -> proglog_go.AddPartitionsResponse
-	27, // 54: proglog_go.TopicService.DeleteTopic:output_type -> proglog_go.DeleteTopicResponse
-	29, // 55: proglog_go.TopicService.TrimTopic:output_type -> proglog_go.TrimTopicResponse
-	31, // 56: proglog_go.TopicService.EraseDeletedKeys:output_type -> proglog_go.EraseDeletedKeysResponse
-	33, // 57: proglog_go.TopicService.FindOffset:output_type -> proglog_go.FindOffsetResponse
-	35, // 58: proglog_go.TopicService.GetSchema:output_type -> proglog_go.GetSchemaResponse
-	49, // [49:59] is the sub-list for method output_type
-	39, // [39:49] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	40, // 13: proglog_go.TopicStatus.leader:type_name -> proglog_go.LeaderHint
+	16, // 14: proglog_go.TopicStatus.compaction:type_name -> proglog_go.CompactionStatus
+	15, // 15: proglog_go.TopicStatus.deduplication:type_name -> proglog_go.DeduplicationStatus
+	13, // 16: proglog_go.TopicStatus.archive_verification:type_name -> proglog_go.ArchiveVerification
+	12, // 17: proglog_go.TopicStatus.open_transactions:type_name -> proglog_go.TransactionSummary
+	10, // 18: proglog_go.TopicStatus.key_erasure:type_name -> proglog_go.KeyErasureStatus
+	8,  // 19: proglog_go.TopicStatus.split:type_name -> proglog_go.SplitStatus
+	7,  // 20: proglog_go.TopicStatus.divided_offsets:type_name -> proglog_go.DividedOffsets
+	9,  // 21: proglog_go.SplitStatus.replicas:type_name -> proglog_go.SplitReplica
+	2,  // 22: proglog_go.KeyErasureStatus.waiting_for:type_name -> proglog_go.KeyErasureWait
+	11, // 23: proglog_go.KeyErasureStatus.unfinished_jobs:type_name -> proglog_go.UnfinishedJob
+	39, // 24: proglog_go.TransactionSummary.oldest_age:type_name -> google.protobuf.Duration
+	14, // 25: proglog_go.ArchiveVerification.damaged_ranges:type_name -> proglog_go.DamagedRange
+	39, // 26: proglog_go.DeduplicationStatus.shortened_window:type_name -> google.protobuf.Duration
+	4,  // 27: proglog_go.CreateTopicRequest.settings:type_name -> proglog_go.TopicSettings
+	3,  // 28: proglog_go.CreateTopicResponse.topic:type_name -> proglog_go.Topic
+	41, // 29: proglog_go.GetTopicRequest.consistency:type_name -> proglog_go.ReadConsistency
+	3,  // 30: proglog_go.GetTopicResponse.topic:type_name -> proglog_go.Topic
+	6,  // 31: proglog_go.GetTopicResponse.status:type_name -> proglog_go.TopicStatus
+	5,  // 32: proglog_go.GetTopicResponse.partitions:type_name -> proglog_go.PartitionStatus
+	3,  // 33: proglog_go.ListTopicsResponse.topics:type_name -> proglog_go.Topic
+	4,  // 34: proglog_go.UpdateTopicRequest.settings:type_name -> proglog_go.TopicSettings
+	42, // 35: proglog_go.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
+	3,  // 36: proglog_go.UpdateTopicResponse.topic:type_name -> proglog_go.Topic
+	1,  // 37: proglog_go.AddPartitionsRequest.partitioning:type_name -> proglog_go.Partitioning
+	41, // 38: proglog_go.FindOffsetRequest.consistency:type_name -> proglog_go.ReadConsistency
+	37, // 39: proglog_go.GetSchemaResponse.schema:type_name -> proglog_go.RegistryEntry
+	17, // 40: proglog_go.TopicService.CreateTopic:input_type -> proglog_go.CreateTopicRequest
+	19, // 41: proglog_go.TopicService.GetTopic:input_type -> proglog_go.GetTopicRequest
+	21, // 42: proglog_go.TopicService.ListTopics:input_type -> proglog_go.ListTopicsRequest
+	23, // 43: proglog_go.TopicService.UpdateTopic:input_type -> proglog_go.UpdateTopicRequest
+	25, // 44: proglog_go.TopicService.AddPartitions:input_type -> proglog_go.AddPartitionsRequest
+	27, // 45: proglog_go.TopicService.DeleteTopic:input_type -> proglog_go.DeleteTopicRequest
+	29, // 46: proglog_go.TopicService.TrimTopic:input_type -> proglog_go.TrimTopicRequest
+	31, // 47: proglog_go.TopicService.EraseDeletedKeys:input_type -> proglog_go.EraseDeletedKeysRequest
+	33, // 48: proglog_go.TopicService.FindOffset:input_type -> proglog_go.FindOffsetRequest
+	35, // 49: proglog_go.TopicService.GetSchema:input_type -> proglog_go.GetSchemaRequest
+	18, // 50: proglog_go.TopicService.CreateTopic:output_type -> proglog_go.CreateTopicResponse
+	20, // 51: proglog_go.TopicService.GetTopic:output_type -> proglog_go.GetTopicResponse
+	22, // 52: proglog_go.TopicService.ListTopics:output_type -> proglog_go.ListTopicsResponse
+	24, // 53: proglog_go.TopicService.UpdateTopic:output_type -> proglog_go.UpdateTopicResponse
+	26, // 54: proglog_go.TopicService.AddPartitions:output_type -> proglog_go.AddPartitionsResponse
+	28, // 55: proglog_go.TopicService.DeleteTopic:output_type -> proglog_go.DeleteTopicResponse
+	30, // 56: proglog_go.TopicService.TrimTopic:output_type -> proglog_go.TrimTopicResponse
+	32, // 57: proglog_go.TopicService.EraseDeletedKeys:output_type -> proglog_go.EraseDeletedKeysResponse
+	34, // 58: proglog_go.TopicService.FindOffset:output_type -> proglog_go.FindOffsetResponse
+	36, // 59: proglog_go.TopicService.GetSchema:output_type -> proglog_go.GetSchemaResponse
+	50, // [50:60] is the sub-list for method output_type
+	40, // [40:50] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_topic_service_proto_init() }
@@ -2876,12 +2953,13 @@ func file_proglog_go_topic_service_proto_init() {
 	file_proglog_go_record_proto_init()
 	file_proglog_go_topic_service_proto_msgTypes[1].OneofWrappers = []any{}
 	file_proglog_go_topic_service_proto_msgTypes[3].OneofWrappers = []any{}
-	file_proglog_go_topic_service_proto_msgTypes[5].OneofWrappers = []any{}
+	file_proglog_go_topic_service_proto_msgTypes[4].OneofWrappers = []any{}
 	file_proglog_go_topic_service_proto_msgTypes[6].OneofWrappers = []any{}
-	file_proglog_go_topic_service_proto_msgTypes[9].OneofWrappers = []any{}
-	file_proglog_go_topic_service_proto_msgTypes[25].OneofWrappers = []any{}
+	file_proglog_go_topic_service_proto_msgTypes[7].OneofWrappers = []any{}
+	file_proglog_go_topic_service_proto_msgTypes[10].OneofWrappers = []any{}
 	file_proglog_go_topic_service_proto_msgTypes[26].OneofWrappers = []any{}
-	file_proglog_go_topic_service_proto_msgTypes[29].OneofWrappers = []any{
+	file_proglog_go_topic_service_proto_msgTypes[27].OneofWrappers = []any{}
+	file_proglog_go_topic_service_proto_msgTypes[30].OneofWrappers = []any{
 		(*FindOffsetRequest_LastRecords)(nil),
 		(*FindOffsetRequest_AppendTimeUnixUs)(nil),
 	}
@@ -2891,7 +2969,7 @@ func file_proglog_go_topic_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_topic_service_proto_rawDesc), len(file_proglog_go_topic_service_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   34,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

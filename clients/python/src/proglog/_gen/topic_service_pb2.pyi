@@ -127,7 +127,7 @@ class PartitionStatus(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., status: _Optional[_Union[TopicStatus, _Mapping]] = ..., error: _Optional[str] = ..., settings_differ: _Optional[bool] = ...) -> None: ...
 
 class TopicStatus(_message.Message):
-    __slots__ = ("first_offset", "next_offset", "disk_bytes", "last_append_time_unix_us", "leader", "compaction", "deduplication", "has_archived_name", "archive_verification", "open_transactions", "key_erasure", "split")
+    __slots__ = ("first_offset", "next_offset", "disk_bytes", "last_append_time_unix_us", "leader", "compaction", "deduplication", "has_archived_name", "archive_verification", "open_transactions", "key_erasure", "split", "divided_offsets")
     FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
     NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
     DISK_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -140,6 +140,7 @@ class TopicStatus(_message.Message):
     OPEN_TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
     KEY_ERASURE_FIELD_NUMBER: _ClassVar[int]
     SPLIT_FIELD_NUMBER: _ClassVar[int]
+    DIVIDED_OFFSETS_FIELD_NUMBER: _ClassVar[int]
     first_offset: int
     next_offset: int
     disk_bytes: int
@@ -152,7 +153,18 @@ class TopicStatus(_message.Message):
     open_transactions: TransactionSummary
     key_erasure: KeyErasureStatus
     split: SplitStatus
-    def __init__(self, first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., last_append_time_unix_us: _Optional[int] = ..., leader: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ..., compaction: _Optional[_Union[CompactionStatus, _Mapping]] = ..., deduplication: _Optional[_Union[DeduplicationStatus, _Mapping]] = ..., has_archived_name: _Optional[bool] = ..., archive_verification: _Optional[_Union[ArchiveVerification, _Mapping]] = ..., open_transactions: _Optional[_Union[TransactionSummary, _Mapping]] = ..., key_erasure: _Optional[_Union[KeyErasureStatus, _Mapping]] = ..., split: _Optional[_Union[SplitStatus, _Mapping]] = ...) -> None: ...
+    divided_offsets: DividedOffsets
+    def __init__(self, first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., last_append_time_unix_us: _Optional[int] = ..., leader: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ..., compaction: _Optional[_Union[CompactionStatus, _Mapping]] = ..., deduplication: _Optional[_Union[DeduplicationStatus, _Mapping]] = ..., has_archived_name: _Optional[bool] = ..., archive_verification: _Optional[_Union[ArchiveVerification, _Mapping]] = ..., open_transactions: _Optional[_Union[TransactionSummary, _Mapping]] = ..., key_erasure: _Optional[_Union[KeyErasureStatus, _Mapping]] = ..., split: _Optional[_Union[SplitStatus, _Mapping]] = ..., divided_offsets: _Optional[_Union[DividedOffsets, _Mapping]] = ...) -> None: ...
+
+class DividedOffsets(_message.Message):
+    __slots__ = ("end_offset", "parent", "inherited_end_offset")
+    END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    PARENT_FIELD_NUMBER: _ClassVar[int]
+    INHERITED_END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    end_offset: int
+    parent: int
+    inherited_end_offset: int
+    def __init__(self, end_offset: _Optional[int] = ..., parent: _Optional[int] = ..., inherited_end_offset: _Optional[int] = ...) -> None: ...
 
 class SplitStatus(_message.Message):
     __slots__ = ("pruning", "awaited_outcomes", "replicas")

@@ -1167,6 +1167,38 @@ pub struct TopicStatus {
     pub open_transactions: ::core::option::Option<TransactionSummary>,
     #[prost(message, optional, tag = "12")]
     pub key_erasure: ::core::option::Option<KeyErasureStatus>,
+    #[prost(message, optional, tag = "13")]
+    pub split: ::core::option::Option<SplitStatus>,
+    #[prost(message, optional, tag = "14")]
+    pub divided_offsets: ::core::option::Option<DividedOffsets>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DividedOffsets {
+    #[prost(uint64, tag = "1")]
+    pub end_offset: u64,
+    #[prost(uint32, optional, tag = "2")]
+    pub parent: ::core::option::Option<u32>,
+    #[prost(uint64, tag = "3")]
+    pub inherited_end_offset: u64,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SplitStatus {
+    #[prost(bool, tag = "1")]
+    pub pruning: bool,
+    #[prost(uint32, tag = "2")]
+    pub awaited_outcomes: u32,
+    #[prost(message, repeated, tag = "3")]
+    pub replicas: ::prost::alloc::vec::Vec<SplitReplica>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SplitReplica {
+    #[prost(string, tag = "1")]
+    pub server_id: ::prost::alloc::string::String,
+    #[prost(uint64, optional, tag = "2")]
+    pub pending_bytes: ::core::option::Option<u64>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1774,15 +1806,20 @@ pub mod topic_service_client {
                 .insert(GrpcMethod::new("proglog.v1.TopicService", "UpdateTopic"));
             self.inner.unary(req, path, codec).await
         }
-        /// AddPartitions raises the number of partitions of a topic that is partitioned by client
-        /// or has one partition. The new partitions have the topic's settings and consumer groups.
-        /// The topic gets a new ID, and its existing partitions keep theirs. Requests with an earlier
-        /// ID of the topic then fail with PARTITION_REQUIRED, whose metadata has that ID as
-        /// `grownFrom`. It is safe to retry.
+        /// AddPartitions raises the number of partitions of a topic. If the topic is partitioned by
+        /// key or has one partition, each partition is split, and every key keeps its records and its
+        /// guarantees. The call returns when the split has begun, and `TopicStatus.split` reports
+        /// its progress. A topic that is partitioned by client gets empty partitions with its
+        /// settings and consumer groups.
+        ///
+        /// The topic gets a new ID, and its existing partitions keep theirs. A request with an earlier
+        /// ID of the topic that cannot continue fails with PARTITION_REQUIRED, whose metadata has that
+        /// ID as `grownFrom`. It is safe to retry.
         ///
         /// Errors:
-        /// - INVALID_ARGUMENT (SETTING_INVALID): the topic has more partitions, is partitioned by
-        ///   key, or has a consumer group with total order.
+        /// - INVALID_ARGUMENT (SETTING_INVALID): the topic has more partitions, has a consumer group
+        ///   with total order, or would be split into a number that is no multiple of its own.
+        /// - FAILED_PRECONDITION (SPLIT_BLOCKED): the split could not finish. Nothing was changed.
         /// - FAILED_PRECONDITION (TOPIC_RESERVED): `default` cannot grow.
         pub async fn add_partitions(
             &mut self,
