@@ -29,10 +29,15 @@ export function splitGroupHandlers({ replicas }: LocalNode): Pick<ReplicaHandler
   };
   return {
     jobOutcomes: (request) => {
-      const groups = stateOf(request)?.groups;
-      if (groups === undefined) return undefined;
-      const handover = groups.get(request.group)?.state.handover;
-      return outcomesOf(handover, request.offsets, groups.counters.nowMs).slice(0, OUTCOMES_MAX);
+      const state = stateOf(request);
+      if (state === undefined) return undefined;
+      const { groups, transactions } = state;
+      return outcomesOf(
+        groups.get(request.group)?.state.handover,
+        request.offsets,
+        groups.counters.nowMs,
+        transactions.lastUseUs > 0,
+      ).slice(0, OUTCOMES_MAX);
     },
     hasFrozenJobs: (request) => {
       const groups = stateOf(request)?.groups;
@@ -117,8 +122,10 @@ export class SplitGroups {
       else if (handover?.running.size === 0) ended.push(group.name);
     }
     if (ended.length === 0 || !(await this.#haveOutcomes(replica, lineage))) return;
-    for (const group of ended)
+    for (const group of ended) {
+      while (machine.cutHooks.hold !== undefined) await machine.cutHooks.hold;
       await handle.groups.led.propose({ kind: "end-handover", group }, "group-changed");
+    }
   }
 
   async #takeOver({ entry, handle, machine }: LocalReplica, { name, state }: Group): Promise<void> {
@@ -141,6 +148,7 @@ export class SplitGroups {
         ({ length }) => length > 0,
       );
       if (found === undefined) return;
+      while (machine.cutHooks.hold !== undefined) await machine.cutHooks.hold;
       await handle.groups.takeOver(
         name,
         found === "absent" ? outcomesOf(undefined, offsets, 0) : found,

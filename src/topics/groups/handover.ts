@@ -10,6 +10,9 @@
  * | 4 | `cluster/splits/consumer-groups.ts` | The leader of each child asks for the outcomes. |
  * | 5 | `state/taking-over.ts` | The child applies those of its own records, and drops the others. |
  * | 6 | `cluster/splits/consumer-groups.ts` | When no child has a frozen record, the parent forgets the outcomes. |
+ *
+ * If the parent has had transactions, steps 5 and 6 count as uses by one, and a cut holds them back (ADR 63). Otherwise a restore
+ * could combine one partition's state from before a step with the other's from after it, and lose or repeat a settled job.
  */
 import {
   type Decoded,
@@ -39,7 +42,12 @@ const OUTCOME_FIELDS = {
 };
 
 /** How a running job has left flight. `delayMs` is what remains of its delay. */
-export const JOB_OUTCOME = struct({ ...OUTCOME_FIELDS, delayMs: INTEGER });
+export const JOB_OUTCOME = struct({
+  ...OUTCOME_FIELDS,
+  delayMs: INTEGER,
+  /** The parent has had transactions, so one of them may have settled the job. */
+  isTransactional: FLAG,
+});
 export type JobOutcome = Decoded<typeof JOB_OUTCOME>;
 
 const NOTED_OUTCOME = struct({ ...OUTCOME_FIELDS, readyMs: INTEGER });
@@ -150,11 +158,12 @@ export function outcomesOf(
   handover: Handover | undefined,
   offsets: readonly number[],
   nowMs: number,
+  isTransactional = false,
 ): JobOutcome[] {
   return offsets.flatMap((offset) => {
     if (handover?.running.has(offset)) return [];
     const { readyMs, ...outcome } = handover?.ended.get(offset) ?? { ...RELEASED, offset };
-    return { ...outcome, delayMs: Math.max(0, readyMs - nowMs) };
+    return { ...outcome, delayMs: Math.max(0, readyMs - nowMs), isTransactional };
   });
 }
 
