@@ -196,7 +196,7 @@ func (t *Topic) Update(ctx context.Context, settings TopicSettings, reset ...str
 // AddPartitions raises the number of partitions to total, unless the topic has that many. A topic that is partitioned
 // by key, or has one partition, is split, so total must be a multiple of the present number. In a topic that is
 // partitioned by client, later records of a key may go to another partition than its earlier ones. Pass 0 as
-// partitioning, unless a topic with one partition is to get [PartitionByClient].
+// partitioning, unless a topic with one partition is to get [PartitionByClient], or has Kafka producers.
 func (t *Topic) AddPartitions(ctx context.Context, total int, partitioning Partitioning) error {
 	if total < 1 || total > partitionsMax {
 		return invalid("cannot use %d as the number of partitions: expected 1 to %d", total, partitionsMax)

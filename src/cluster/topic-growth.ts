@@ -45,6 +45,14 @@ export function checkGrowth(node: LocalNode, first: LocalReplica, growth: Growth
     const rule = splits ? "key" : "client";
     throw invalid("partitioning", `it is partitioned by ${rule}, which cannot be changed`);
   }
+  const hasKafkaProducers =
+    first.handle.hasKafkaBatches || !first.machine.state.kafkaProducers.isEmpty;
+  if (splits && present === 1 && !growth.isByKey && hasKafkaProducers) {
+    throw invalid(
+      "partitioning",
+      "Kafka's producers append to it, so the request must choose a rule. Use --partitioning key if all of them partition by murmur2, as the Java client does, and otherwise --partitioning client",
+    );
+  }
   if (splits && partitionCount % present !== 0) {
     const lower = partitionCount - (partitionCount % present);
     const totals = [lower, lower + present, lower + 2 * present]

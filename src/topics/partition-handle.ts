@@ -178,6 +178,8 @@ export class PartitionHandle implements Partition {
   readonly idBase: number;
   partition: PartitionOfTopic | undefined;
   isGrowing = false;
+  /** A Kafka producer has sent a batch to this replica since it was opened. The state knows only the idempotent ones. */
+  hasKafkaBatches = false;
   readonly splitGate: SplitGate;
   #entry: Entry;
   readonly #replica: PartitionMachine;
@@ -449,6 +451,7 @@ export class PartitionHandle implements Partition {
     options: Appending,
   ): Promise<Acknowledgement> {
     const { expectedNextOffset, producer, fencingToken, fencingScope, unchanged } = batch;
+    if (batch.isFromKafka) this.hasKafkaBatches = true;
     const keptTombstones = this.#keptTombstonesOf(batch);
     const marked = keptTombstones ? undefined : this.#marked(batch);
     const sent = marked?.records ?? recordsOf(batch);

@@ -130,6 +130,19 @@ test("Kafka's clients of a topic that splits", async (t) => {
     });
   }
 
+  await t.test("a request must choose the rule of one partition that they append to", async () => {
+    const topic = "single";
+    await call("TopicService/CreateTopic", { topic });
+    const grow = (more = {}) =>
+      call("TopicService/AddPartitions", { topic, partitions: 2, ...more });
+    assert.equal((await grow({ validateOnly: true })).outcome, "ok");
+    await produce(client, topic, batchOf(both("old")));
+    assert.equal((await grow()).outcome, "SETTING_INVALID");
+    const byClient = { partitioning: "PARTITIONING_CLIENT", validateOnly: true };
+    assert.equal((await grow(byClient)).outcome, "ok");
+    assert.equal((await grow({ partitioning: "PARTITIONING_KEY" })).outcome, "ok");
+  });
+
   await t.test("a transaction that may have consumed foreign records cannot commit", async () => {
     const name = "input";
     await create(name);

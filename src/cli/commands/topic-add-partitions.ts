@@ -39,7 +39,7 @@ export const addPartitionsCommand = serverCommand({
     flag("--total N", "Number of partitions that the topic should have. Required."),
     flag(
       "--partitioning RULE",
-      "The rule from now on of a topic with one partition. The default is key, unless the topic was created with client.",
+      "The rule from now on of a topic with one partition. The default is key, unless the topic was created with client. Required if Kafka's producers append to it.",
       { type: RULE },
     ),
     flag("--no-wait", "Return as soon as the split has begun."),

@@ -328,13 +328,16 @@ class TopicAdmin:
             method = "TopicService/UpdateTopic"
             await self._transport.call(method, request, topics.UpdateTopicResponse)
 
-    async def add_partitions(self, total: int, partitioning: Literal["client"] | None) -> None:
-        if partitioning not in ("client", None):
-            raise ValueError(f'partitioning must be "client" or None, not {partitioning!r}')
+    async def add_partitions(
+        self, total: int, partitioning: Literal["key", "client"] | None
+    ) -> None:
+        rules = {"key": topics.PARTITIONING_KEY, "client": topics.PARTITIONING_CLIENT, None: None}
+        if partitioning not in rules:
+            raise ValueError(f'partitioning must be "key", "client" or None, not {partitioning!r}')
         request = topics.AddPartitionsRequest(
             topic=self.name,
             partitions=to_count(total, "total", 1),
-            partitioning=topics.PARTITIONING_CLIENT if partitioning else None,
+            partitioning=rules[partitioning],
         )
         method = "TopicService/AddPartitions"
         await self._transport.call(method, request, topics.AddPartitionsResponse)

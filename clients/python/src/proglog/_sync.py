@@ -678,7 +678,9 @@ class Topic[V = Any](TopicHandle[V]):
         """Change the given settings. None resets one to its default."""
         self._client.call(self._admin.update(settings)).result()
 
-    def add_partitions(self, total: int, *, partitioning: Literal["client"] | None = None) -> None:
+    def add_partitions(
+        self, total: int, *, partitioning: Literal["key", "client"] | None = None
+    ) -> None:
         """Raise the number of partitions to `total`, unless the topic has that many.
 
         A topic that is partitioned by key is split, so `total` must be a multiple of the present

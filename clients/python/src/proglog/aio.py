@@ -623,7 +623,7 @@ class Topic[V = Any](TopicHandle[V]):
         await self._client.call_async(self._admin.update(settings))
 
     async def add_partitions(
-        self, total: int, *, partitioning: Literal["client"] | None = None
+        self, total: int, *, partitioning: Literal["key", "client"] | None = None
     ) -> None:
         """Raise the number of partitions to `total`, unless the topic has that many.
 

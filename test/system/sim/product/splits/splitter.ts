@@ -35,7 +35,9 @@ export const SPLITTER = inEachSplitTopic(
         timesMs.set(count, Math.floor(world.nowUs / 1_000));
         await world.sleep(1);
         await Promise.all([
-          insistOn(world, `split ${name}`, () => admin.addPartitions(name, total)),
+          insistOn(world, `split ${name}`, () =>
+            admin.addPartitions(name, total, { partitioning: "key" }),
+          ),
           world.chance(0.5) && interrupt(total),
         ]);
         count = total;
