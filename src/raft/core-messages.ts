@@ -195,6 +195,13 @@ export function rejectionOf(append: CoreMessage, index = messageIndex(append)): 
   return writer.u64(0).u64(index).u64(0).u64(0).u32(0).finish();
 }
 
+/** A heartbeat from the sender of `message`. The receiver's log must equal the leader's up to `commit`. */
+export function heartbeatLike(message: CoreMessage, commit: number): CoreMessage {
+  const writer = new CoreWriter(HEAD_BYTES).u8(CoreMessageType.heartbeat).u8(0);
+  writer.u64(messageTo(message)).u64(messageFrom(message)).u64(messageTerm(message));
+  return writer.u64(0).u64(0).u64(commit).u64(0).u32(0).finish();
+}
+
 /** The answer of a leader in that state to a read request. It repeats the request's entry, which has the context. */
 export function readIndexResponseTo(
   request: CoreMessage,

@@ -1,5 +1,6 @@
 import type { Abortable } from "../base/abortable.ts";
 import type { PooledBuffer } from "../base/buffer-pool.ts";
+import { concat } from "../base/bytes.ts";
 import { assert, hasReason, ProglogError, withOutcome } from "../base/errors.ts";
 import type { HardState, ReplicaJournal, StoredEntry } from "../journal/types.ts";
 import { crc32 } from "../platform/crc32.ts";
@@ -21,6 +22,7 @@ import {
   membersOf,
 } from "./core.ts";
 import {
+  heartbeatLike,
   messageCommit,
   messageEntries,
   messageFrom,
@@ -1083,9 +1085,20 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       isCurrent &&
       this.#log.termAt(index) !== term &&
       membersOf(conf).has(this.replicaId);
-    if (isNews) this.#installer.take(fromNode, envelope, snapshot);
     // The core rejects it, and tells the leader.
-    else this.#step((core) => core.step(message));
+    if (!isNews) this.#step((core) => core.step(message));
+    else if (this.#commitsRequired(envelope, snapshot)) this.#installer.postpone(message, index);
+    else this.#installer.take(fromNode, envelope, snapshot);
+  }
+
+  /** Commits the snapshot's {@link StateMachine.requiredEntryIn}. @returns false unless that entry is here and has yet to be applied */
+  #commitsRequired({ message, payloads = [] }: RaftEnvelope, { data }: CoreSnapshot): boolean {
+    if (this.#log.lastIndex <= this.appliedIndex) return false;
+    const entry = this.#machine.requiredEntryIn?.(payloads.length === 0 ? data : concat(payloads));
+    if (entry === undefined || entry.index <= this.appliedIndex) return false;
+    if (this.#log.termAt(entry.index) !== entry.term) return false;
+    this.#step((core) => core.step(heartbeatLike(message, entry.index)));
+    return true;
   }
 
   get isWaitingForSpace(): boolean {

@@ -54,7 +54,7 @@ export class SnapshotInstaller {
   /** {@link #current} is on disk and cannot be aborted any more. */
   #isPrepared = false;
   /**
-   * Rejects a snapshot that arrived during an installation, or failed on a full disk. It is sent when the replica can
+   * Rejects a snapshot that arrived too early, or failed on a full disk. It is sent when the replica can
    * take one, so that the leader tries again before its time-out.
    */
   #heldRejection: CoreMessage | undefined;
@@ -98,7 +98,12 @@ export class SnapshotInstaller {
       const kept = { ...envelope, payloads: payloads.length === 0 ? [] : [concat(payloads)] };
       this.#next = { fromNode, envelope: kept, snapshot };
       current.abort.abort();
-    } else this.#heldRejection = rejectionOf(envelope.message, snapshot.index);
+    } else this.postpone(envelope.message, snapshot.index);
+  }
+
+  /** Drops the snapshot at `index`, and has the leader send another one. */
+  postpone(message: CoreMessage, index: number): void {
+    this.#heldRejection = rejectionOf(message, index);
   }
 
   #begin({ fromNode, envelope, snapshot }: ReceivedSnapshot): void {

@@ -143,6 +143,11 @@ export interface StateMachine<O, C> {
   readonly state: { encode(): Uint8Array };
   /** A snapshot was sent to another replica. */
   snapshotSent?(index: number): void;
+  /**
+   * An entry in a snapshot's state that a replica must apply itself if its log has it, because the state lacks some of its effects.
+   * A majority has had every committed entry in its logs, so a majority gets those effects.
+   */
+  requiredEntryIn?(data: Uint8Array): { readonly index: number; readonly term: number } | undefined;
 }
 
 /** A snapshot that a leader offers: everything up to `index`, without records. */

@@ -37,7 +37,7 @@ export function withSplits(
     data.settings = { ...data.settings, partitions: countBefore };
     // If the archive does not know the split, all of its records precede it.
     data.nextOffset = known.find((one) => one.count === count)?.offset ?? plan.endOffset;
-    split(data, { kind: "split", partition: parent, count, clockUs: 0 }, 0);
+    split(data, { kind: "split", partition: parent, count, clockUs: 0 }, 0, 0);
     data = { ...(heir === parent ? data : childOf(data, heir)), nextOffset };
     countBefore = count;
   }

@@ -4,6 +4,7 @@ import type { ConfChange, ConfState, CoreStatus } from "../../raft/core.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { CatalogueCheckpointer } from "../replicas/catalogue-replica.ts";
 import type { PartitionCheckpointer } from "../replicas/open-partition.ts";
+import { hasNewbornChild } from "../splits/progress.ts";
 import type { StrandedChanges } from "./stranded-changes.ts";
 
 /** Entries that a replica may lack and still count as caught up: they take less than a moment. */
@@ -72,6 +73,7 @@ export class MembershipController {
     });
     switch (step.kind) {
       case "change":
+        if (this.#mustWaitForChildren(partitionId, step.changes)) return false;
         this.#node.logger.info("Changing the replicas of a topic", {
           topicId: partitionId,
           changes: step.changes
@@ -93,6 +95,13 @@ export class MembershipController {
         raft.wake();
         return false;
     }
+  }
+
+  /** A replica that is removed may have the split in its log, and be one of the majority that must give the children their records. */
+  #mustWaitForChildren(partitionId: number, changes: readonly ConfChange[]): boolean {
+    const replica = this.#node.replicas.get(partitionId);
+    const removes = changes.some(({ type }) => type === "remove");
+    return removes && replica !== undefined && hasNewbornChild(this.#node, replica);
   }
 
   /** @returns true when no replica was leaving */

@@ -1,6 +1,7 @@
 /* What remains to be done for the last split of a partition (ADR 109). */
 
 import { partitionName } from "../../base/partitions.ts";
+import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { placeOn } from "../../metadata/members.ts";
 import type { PartitionMachine } from "../../topics/replica/partition-machine.ts";
 import { splitCountOf } from "../../topics/state/splits.ts";
@@ -54,17 +55,32 @@ export async function splitStatusOf(
 }
 
 /** Whether the replica here has not applied a split, or this server has not created one of the children that begin here. */
-export function isSplitHeldUp(
-  { catalogue, replicas, server }: LocalNode,
+export function isSplitHeldUp(node: LocalNode, replica: LocalReplica): boolean {
+  if (replica.handle.splitGate.isClosed) return true;
+  return childrenHere(node, replica).some(({ id }) => !node.replicas.isHere(id));
+}
+
+/** Whether a majority of a child's replicas may still lack its records. Its first commit shows that they have them. */
+export function hasNewbornChild(node: LocalNode, replica: LocalReplica): boolean {
+  const { isSplitUnfinished, lineage } = replica.machine.state;
+  if (!isSplitUnfinished) return false;
+  return childrenHere(node, replica).some(({ id }) => {
+    const appliedIndex = node.replicas.get(id)?.raft.appliedIndex ?? 0;
+    return appliedIndex <= (lineage?.raftIndex ?? 0) && node.replicas.damage(id) === undefined;
+  });
+}
+
+/** The partition's children by the last split that are placed on this server. */
+function childrenHere(
+  { catalogue, server }: LocalNode,
   { handle: { partition, splitGate } }: LocalReplica,
-): boolean {
-  if (splitGate.isClosed) return true;
+): CatalogueEntry[] {
   const countBefore = partition?.topic.generations?.at(-2)?.partitionCount ?? 0;
-  if (partition === undefined || !splitGate.hasSplit || partition.index >= countBefore)
-    return false;
+  if (partition === undefined || !splitGate.hasSplit || partition.index >= countBefore) return [];
+  const children: CatalogueEntry[] = [];
   for (let at = partition.index + countBefore; at < splitGate.partitionCount; at += countBefore) {
     const child = catalogue.state.get(partitionName(partition.topic.name, at));
-    if (child && placeOn(child, server.nodeId) && !replicas.isHere(child.id)) return true;
+    if (child && placeOn(child, server.nodeId)) children.push(child);
   }
-  return false;
+  return children;
 }

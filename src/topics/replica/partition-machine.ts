@@ -728,6 +728,18 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     }
   }
 
+  /** The children get their records only from the replicas that apply the split. */
+  requiredEntryIn(bytes: Uint8Array) {
+    try {
+      const { lineage } = decodePartitionData(bytes, { skipsLargeSections: true });
+      return lineage && { index: lineage.raftIndex, term: lineage.raftTerm };
+    } catch (error) {
+      // The installation reports it.
+      if (isMalformed(error)) return undefined;
+      throw error;
+    }
+  }
+
   snapshotSent(index: number): void {
     this.copies.offered(index);
   }

@@ -614,7 +614,7 @@ export class PartitionState {
         data.tombstoneRemoval = withRemoved(data.tombstoneRemoval, command.mark);
         return { kind: "compacted" };
       case "split":
-        return split(data, command, raftIndex);
+        return split(data, command, raftIndex, term);
       case "finish-split":
         data.finishedSplitCount = Math.max(data.finishedSplitCount ?? 0, command.count);
         return { kind: "compacted" };

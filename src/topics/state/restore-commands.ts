@@ -216,7 +216,13 @@ function restoredLineage(archived: Lineage, nextOffset: number, isNewer: boolean
     ...one,
     offset: Math.min(one.offset, nextOffset),
   }));
-  return { ...archived, splits, raftIndex: 0, isPruned: archived.isPruned && !isNewer };
+  return {
+    ...archived,
+    splits,
+    raftIndex: 0,
+    raftTerm: 0,
+    isPruned: archived.isPruned && !isNewer,
+  };
 }
 
 /** Takes the jobs below the first offset from the consumer groups, except for those whose kept copies were restored. */

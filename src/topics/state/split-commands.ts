@@ -18,13 +18,14 @@ export function split(
   data: PartitionData,
   { partition, count, clockUs }: CommandOf<"split">,
   raftIndex: number,
+  raftTerm: number,
 ): SplitOutcome {
   const countBefore = data.settings.partitions ?? 1;
   if (count <= countBefore) return { kind: "split", isRepeated: true };
   if (count % countBefore !== 0 || count > PARTITION_COUNT_MAX || partition >= countBefore)
     return refuse("FIELD_INVALID", { field: "partitions" });
   const splits = [...(data.lineage?.splits ?? []), { offset: data.nextOffset, countBefore, count }];
-  data.lineage = { partition, splits, raftIndex, isPruned: false };
+  data.lineage = { partition, splits, raftIndex, raftTerm, isPruned: false };
   data.splitTransactions.split(data.transactions.open(), countBefore, clockUs);
   data.groups.split();
   data.settings = {

@@ -26,6 +26,7 @@ export const LINEAGE = struct({
   splits: listOf(SPLIT),
   /** The entry of the last split. A child's log begins after it. */
   raftIndex: INTEGER,
+  raftTerm: INTEGER,
   /** The consumer groups and the delayed records no longer list foreign records, except for those in flight. */
   isPruned: FLAG,
 });
