@@ -207,7 +207,9 @@ export interface Captured {
   /** True if the partition has been split, or has come from a split. The files do not show which records are foreign. */
   readonly hasSplit?: boolean;
   /** Set if the last entry is a split into `count` partitions, and the machine waits for the seed of its children. */
-  readonly seed?: { readonly count: number; onSaved(): void } | undefined;
+  readonly seed?:
+    | { readonly count: number; readonly isResumed: boolean; onSaved(): void }
+    | undefined;
 }
 
 /** An earlier capture that includes later trims. */

@@ -3,9 +3,8 @@
  * (ADR 109). The children on this server are linked from it. It lies beside the parent's directory, so it outlasts the parent's
  * removal.
  *
- * 1. `beginSeed` creates it under a name that includes the replica's ID. That directory tells a start that the seed is due.
- * 2. The checkpoint is written. Only now may a file get a second name, because a start truncates files to the checkpoint.
- * 3. `finishSeed` links the files, and renames the directory.
+ * The checkpoint is written first. Only then may a file get a second name, because a start truncates files to the checkpoint.
+ * A start that finds the checkpoint at that entry writes the seed if it is missing.
  */
 
 import { ifThere, platformCode } from "../base/errors.ts";
@@ -39,42 +38,28 @@ const LINKS_SIDE_BY_SIDE = 8;
 /** These are replaced as a whole, and hold for the children too. */
 const SHARED_NAMES = [CHECKPOINT_NAME, COPIED_NAME, ERASED_NAME, TRANSACTIONS_NAME];
 
-/** Leaves evidence of a split that outlasts the loss of the next checkpoint; durable on return. @throws DISK_FULL, DISK_FAILED */
+/** Leaves evidence of a split that outlasts the loss of the next checkpoint. It is durable with that. @throws DISK_FULL, DISK_FAILED */
 export async function markSplit(fs: FileSystem, dir: string): Promise<void> {
   const path = joinPath(dir, SPLIT_NAME);
   await namingPlatformErrors(`write "${path}"`, async () => {
-    if (await fs.exists(path)) return;
-    await (await fs.open(path, { mode: "create" })).close();
-    await fs.syncDir(dir);
+    if (!(await fs.exists(path))) await (await fs.open(path, { mode: "create" })).close();
   });
 }
 
-/** Call it before `checkpoint` is written. @throws DISK_FULL, DISK_FAILED */
-export async function beginSeed(
-  fs: FileSystem,
-  { partitionId, replicaId }: Checkpoint,
-  count: number,
-): Promise<void> {
-  const dir = seedDir({ partitionId, replicaId, count });
-  await namingPlatformErrors(`create the directory "${dir}"`, async () => {
-    await fs.makeDir(dir);
-    await fs.syncDir(TOPICS_DIR);
-  });
-}
-
-export function isSeedUnfinished(fs: FileSystem, seed: SeedName): Promise<boolean> {
+export function hasSeed(fs: FileSystem, seed: SeedName): Promise<boolean> {
   const dir = seedDir(seed);
   return namingPlatformErrors(`access "${dir}"`, () => fs.exists(dir));
 }
 
 /**
  * Call it when `checkpoint` is durable, and before another is written. The seed is durable on return.
- * @throws DISK_FULL, DISK_FAILED. It may be repeated after {@link beginSeed}
+ * @param isResumed the replica may have written key files since the split. They would lack the children's keys, so none is linked
+ * @throws DISK_FULL, DISK_FAILED. It may be repeated
  */
-export async function finishSeed(
+export async function writeSeed(
   fs: FileSystem,
   checkpoint: Checkpoint,
-  count: number,
+  { count, isResumed }: { readonly count: number; readonly isResumed: boolean },
 ): Promise<void> {
   const { partitionId, replicaId } = checkpoint;
   const from = topicDir(partitionId);
@@ -82,10 +67,11 @@ export async function finishSeed(
   const complete = seedDir({ partitionId, count });
   await namingPlatformErrors(`link the files of "${from}" for a split`, async () => {
     // An earlier replica, or one that has lost its checkpoint since, has made an equal seed.
-    if (await fs.exists(complete)) await fs.removeDir(unfinished);
-    else {
+    if (!(await fs.exists(complete))) {
+      await fs.makeDir(unfinished);
       for (const name of await fs.list(unfinished)) await fs.remove(joinPath(unfinished, name));
-      await linkAll(fs, from, unfinished, (await fs.list(from)).filter(isInherited(checkpoint)));
+      const names = (await fs.list(from)).filter(isInherited(checkpoint, !isResumed));
+      await linkAll(fs, from, unfinished, names);
       await fs.syncDir(unfinished);
       await fs.rename(unfinished, complete);
     }
@@ -94,7 +80,7 @@ export async function finishSeed(
 }
 
 /** Selects the files that get no more appends. The names of a segment's quarantine begin with that of its store. */
-function isInherited({ extent }: Checkpoint): (name: string) => boolean {
+function isInherited({ extent }: Checkpoint, withKeys: boolean): (name: string) => boolean {
   const closed = extent.segments.filter(({ records }) => records > 0);
   const names = new Set([
     ...SHARED_NAMES,
@@ -103,7 +89,8 @@ function isInherited({ extent }: Checkpoint): (name: string) => boolean {
     ),
   ]);
   return (name) =>
-    names.has(name.replace(/(?<=\.log)\..+/, "")) || parseKeyFileName(name) !== undefined;
+    names.has(name.replace(/(?<=\.log)\..+/, "")) ||
+    (withKeys && parseKeyFileName(name) !== undefined);
 }
 
 /** @throws STORE_CORRUPT, DISK_FAILED */
@@ -125,6 +112,8 @@ export async function linkFromSeed(fs: FileSystem, seed: SeedName, dir: string):
   await namingPlatformErrors(`link the files of "${from}" into "${dir}"`, async () => {
     await fs.makeDir(dir);
     await markSplit(fs, dir);
+    // Links without the mark would be kept as the records of an unknown topic.
+    await fs.syncDir(dir);
     const names = (await fs.list(from)).filter((name) => name !== CHECKPOINT_NAME);
     await linkAll(fs, from, dir, names);
   });

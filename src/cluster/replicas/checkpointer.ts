@@ -35,7 +35,7 @@ import {
   topicDir,
 } from "../../storage/layout.ts";
 import { endOfFrames } from "../../storage/peer-frames.ts";
-import { beginSeed, finishSeed, markSplit } from "../../storage/seed.ts";
+import { markSplit, writeSeed } from "../../storage/seed.ts";
 import type { NodeContext } from "../context.ts";
 import type { CopyRequest } from "../peers/peers.ts";
 import { insist, orDiskFull } from "../waiting.ts";
@@ -290,20 +290,21 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
     const checkpoint = this.#checkpointOf(captured, appliedIndex, appliedTerm, conf);
     const { seed } = captured;
     await this.#saveRepeated(captured);
-    if (seed !== undefined) await beginSeed(fs, checkpoint, seed.count);
     const isPart = captured.isPart === true;
     this.#hasSecond ||= isPart;
     // The journal has the entries after either, until its mark.
     if (isPart) await writeCheckpoint(fs, this.#dir, checkpoint, RESTORING_NAME);
-    const write = () => writeCheckpoint(fs, this.#dir, checkpoint);
-    // The least size of the reserve is kept for trims and starts.
-    await (this.hasLongReplay && reserve.extraBytes >= MIB ? reserve.orWith(write) : write());
+    // The least size of the reserve is kept for trims and starts. Later trims wait for a seed, so it may use the rest.
+    const isUrgent = this.hasLongReplay || seed !== undefined;
+    const withRoom = (write: () => Promise<void>) =>
+      isUrgent && reserve.extraBytes >= MIB ? reserve.orWith(write) : write();
+    await withRoom(() => writeCheckpoint(fs, this.#dir, checkpoint));
     this.#savedIndex = appliedIndex;
     this.isUnsaved = false;
     this.#isWarned = false;
     if (this.isStopped) return true;
     if (seed !== undefined) {
-      await finishSeed(fs, checkpoint, seed.count);
+      await withRoom(() => writeSeed(fs, checkpoint, seed));
       seed.onSaved();
     }
     if (this.#hasCopied) await dropPendingCheckpoint(fs, this.#dir);

@@ -1,6 +1,7 @@
 import { isMalformed } from "../../base/bytes.ts";
 import { hasReason, isFatal, ProglogError } from "../../base/errors.ts";
-import { generationOf, hasSplit } from "../../base/generations.ts";
+import { generationOf, hasSplit, ownIdOf } from "../../base/generations.ts";
+import { allPartitions } from "../../base/partitions.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
 import { toOffset } from "../../base/units.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
@@ -36,7 +37,7 @@ import {
 import { Log } from "../../storage/log.ts";
 import { emptyExtent, type LogExtent, type LogOptions } from "../../storage/log-types.ts";
 import { lastRecordBehind } from "../../storage/recovery.ts";
-import { isSeedUnfinished, linkFromSeed, readSeed, unlinkSegments } from "../../storage/seed.ts";
+import { hasSeed, linkFromSeed, readSeed, unlinkSegments } from "../../storage/seed.ts";
 import { idBaseOf } from "../../topics/definitions/id-base.ts";
 import { effectiveSettings } from "../../topics/definitions/settings.ts";
 import { NO_CLOCK } from "../../topics/groups/table.ts";
@@ -55,11 +56,12 @@ import {
 import { restoredKeyErasure } from "../../topics/state/erasure-point.ts";
 import { ForgottenState } from "../../topics/state/forgotten.ts";
 import { type CommandOutcome, PartitionState } from "../../topics/state/partition-state.ts";
-import { splitOffsetOf } from "../../topics/state/splits.ts";
+import { parentOf, splitOffsetOf } from "../../topics/state/splits.ts";
 import { removedBelow } from "../../topics/state/tombstone-removal.ts";
 import type { NodeContext } from "../context.ts";
 import { insist } from "../waiting.ts";
 import { Checkpointer } from "./checkpointer.ts";
+import { readCopiedIndex } from "./copy-file.ts";
 import { ReplicaRepair } from "./repair.ts";
 import {
   addReplica,
@@ -330,7 +332,7 @@ async function openFound(
     onFailure: (error: unknown) => listener.failed(error, entry.id),
     check: checkFrame,
   };
-  const unfinishedSeed = isNew ? undefined : await unfinishedSeedOf(fs, entry, found);
+  const missingSeed = isNew ? undefined : await missingSeedOf(context, entry, found);
   const { log, unfinishedCopy } = isEmpty
     ? { log: Log.begin(options), unfinishedCopy: undefined }
     : await openLog(options, found, copied);
@@ -397,23 +399,32 @@ async function openFound(
     // A new one has acknowledged nothing.
     mayHaveLost: !isNew && context.unsynced.mayHaveLost,
   });
-  if (unfinishedSeed !== undefined) seedPause.begin(unfinishedSeed.count);
+  if (missingSeed !== undefined) seedPause.begin(missingSeed.count, { isResumed: true });
   void repair.repairQuarantined();
   return partition;
 }
 
-/** The seed that the replica was making when it stopped. The state alone does not tell, because the cleaner needs no entry to go on. */
-async function unfinishedSeedOf(
-  fs: FileSystem,
-  entry: LocalEntry,
+/** The seed that the replica has yet to write. No foreign record is removed before the next entry, so its files still have them all. */
+async function missingSeedOf(
+  { fs, journal }: NodeContext,
+  { id: partitionId, generations }: LocalEntry,
   { state: { lineage }, appliedIndex }: FoundPartition,
 ): Promise<SeedName | undefined> {
-  const split = lineage?.raftIndex === appliedIndex ? lineage.splits.at(-1) : undefined;
-  if (split === undefined) return undefined;
+  if (lineage?.raftIndex !== appliedIndex || parentOf(lineage) !== undefined) return undefined;
   // A process that was killed may have got no further than renaming it.
   await syncDirectory(fs, TOPICS_DIR);
-  const seed = { ...placeOf(entry), count: split.count };
-  return (await isSeedUnfinished(fs, seed)) ? seed : undefined;
+  const { count = 0, countBefore = 0 } = lineage.splits.at(-1) ?? {};
+  const children = allPartitions(count).filter(
+    (one) => one >= countBefore && one % countBefore === lineage.partition,
+  );
+  const createdIds = new Set(journal.replicas().map((one) => one.partitionId));
+  const isCreated = (child: number) =>
+    generationOf(generations, child) && createdIds.has(ownIdOf(0, generations, child));
+  if (children.every(isCreated)) return undefined;
+  // The sender of a snapshot may have removed the foreign records.
+  if ((await readCopiedIndex(fs, partitionId)) === appliedIndex) return undefined;
+  const seed = { partitionId, count };
+  return (await hasSeed(fs, seed)) ? undefined : seed;
 }
 
 /** Finds the records that an offline repair has quarantined, and gives them up if the topic has no other replica. */

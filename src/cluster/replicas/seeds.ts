@@ -9,6 +9,7 @@ import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { placeOn } from "../../metadata/members.ts";
 import { namingPlatformErrors } from "../../storage/errors.ts";
 import { parseSeedDirName, type SeedName, seedDir, TOPICS_DIR } from "../../storage/layout.ts";
+import { hasSeed } from "../../storage/seed.ts";
 import type { PartitionMachine } from "../../topics/replica/partition-machine.ts";
 import type { SeedPause } from "../../topics/replica/seed-pause.ts";
 import type { NodeContext } from "../context.ts";
@@ -101,8 +102,7 @@ export class Seeds {
     const { fs, server } = this.#context;
     const isExpected = this.#replicas.isHere(parent.id) || placeOn(parent, server.nodeId);
     const mayCome = isExpected && !this.#hasPassed(seed);
-    const dir = seedDir(seed);
-    if (await namingPlatformErrors(`access "${dir}"`, () => fs.exists(dir))) return seed;
+    if (await hasSeed(fs, seed)) return seed;
     if (!mayCome) return undefined;
     // The parent may have finished the seed during the look at the disk.
     return this.#hasPassed(seed) ? await this.find(entry) : "later";

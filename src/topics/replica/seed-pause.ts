@@ -12,7 +12,9 @@ export class SeedPause {
   /** True between two attempts to save the seed. */
   isDiskFull = false;
   #onBegin: (() => void) | undefined;
-  #current: (PromiseWithResolvers<void> & { readonly count: number }) | undefined;
+  #current:
+    | (PromiseWithResolvers<void> & { readonly count: number; readonly isResumed: boolean })
+    | undefined;
 
   /** @param onBegin starts the checkpoint that saves the seed */
   constructor(onBegin: () => void) {
@@ -25,13 +27,18 @@ export class SeedPause {
   }
 
   get seed(): Captured["seed"] {
-    return this.#current && { count: this.#current.count, onSaved: () => this.#end() };
+    if (this.#current === undefined) return undefined;
+    const { count, isResumed } = this.#current;
+    return { count, isResumed, onSaved: () => this.#end() };
   }
 
-  /** @param count the topic's new number of partitions */
-  begin(count: number): void {
+  /**
+   * @param count the topic's new number of partitions
+   * @param isResumed the entry was applied before the replica was opened
+   */
+  begin(count: number, { isResumed = false } = {}): void {
     if (this.#onBegin === undefined) return;
-    this.#current = { ...Promise.withResolvers<void>(), count };
+    this.#current = { ...Promise.withResolvers<void>(), count, isResumed };
     // Nothing may be waiting when the replica is closed.
     this.#current.promise.catch(rethrowBug);
     this.#onBegin();
