@@ -16,6 +16,9 @@ import type { RemovalFailures } from "./removal-failures.ts";
 /** What the cleaners of all topics together read and write. */
 const BYTES_PER_SECOND_MAX = 32 * MIB;
 
+/** After a split, only this part counts. All relatives read each segment twice in turn, so most reads come from the page cache. */
+const DIVIDING_PART = 1 / 4;
+
 /**
  * A server cleans one topic with each worker, and the workers take turns. Each has an equal share of the memory for keys.
  * So that large topics cannot occupy all workers, some scan only topics up to this multiple of that memory.
@@ -162,9 +165,10 @@ export class CleanerWorkers {
       const mayScan = machine.status.decodedBytes <= scanBytesMax;
       const isOnlyErasing = machine.keyEraser.isDue && !machine.isCompacting;
       let pacedBytes = 0;
+      const part = machine.divider.isDue && !machine.isCompacting ? DIVIDING_PART : 1;
       const pace = (bytes: number) => {
         pacedBytes += bytes;
-        return this.#pace(replica, bytes);
+        return this.#pace(replica, part * bytes);
       };
       const host = { ...this.#hostOf(replica), pace };
       // A small erasure waits neither for a compaction nor for one of the workers that scan large topics.
