@@ -26,8 +26,10 @@ test(`release ${version} applies entries as the current version does`, async (t)
   let seed = 0;
   while (seed < SEED_COUNT_MIN || (missing.length > 0 && seed < SEED_COUNT_MAX)) {
     seed += 1;
-    const { violations, counts } = await runReplicas(seed, { release });
-    const replay = `Repeat it: npm run suite -- sim --replicas --release ${version} --seed ${seed} --log`;
+    // Only this focus splits the topic.
+    const focus = release.kinds.includes("split") && seed % 2 === 0 ? "splits" : undefined;
+    const { violations, counts } = await runReplicas(seed, { release, focus });
+    const replay = `Repeat it: npm run suite -- sim --replicas --release ${version}${focus ? ` --focus ${focus}` : ""} --seed ${seed} --log`;
     assert.deepEqual(violations, [], `${violations.join("\n")}\n${replay}`);
     assert.ok(counts.has("entry compared with a release"), replay);
     missing = missing.filter((kind) => !counts.has(`command: ${kind}`));
