@@ -12,6 +12,7 @@ import {
   TOPIC_ENTRY_BYTES_MAX,
 } from "../metadata/catalogue-topics.ts";
 import { planPartitions, planTopic } from "../metadata/placement.ts";
+import { placementSumOf } from "../metadata/topic-commands.ts";
 import { LARGE_STATE_BYTES_MAX } from "../raft/core.ts";
 import {
   refusalError,
@@ -283,6 +284,7 @@ export class TopicRegistry implements Topics {
       encoded.bytes.length,
     );
     const parents = this.#node.catalogue.state.partitionsOf(name);
+    const placementSum = placementSumOf(parents);
     if (splits) await checkSplit(this.#node, name, parents, growth.partitionCount);
     if (growth.validateOnly) return partitionCount;
     const { topicCountMax } = this.#node.settings;
@@ -291,7 +293,7 @@ export class TopicRegistry implements Topics {
       planPartitions(this.#view.layout(), name, effectiveSettings.replicationFactor, count);
     await this.#node.catalogue.submit(
       splits
-        ? { kind: "split", ...topic, partitionCount: growth.partitionCount }
+        ? { kind: "split", ...topic, partitionCount: growth.partitionCount, placementSum }
         : { kind: "grow", ...topic, settings, groups, partitions: plan() },
     );
     await this.#view.confirmCatalogue(waiting).catch((error) => {

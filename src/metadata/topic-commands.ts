@@ -56,10 +56,19 @@ export const TOPIC_COMMANDS = {
       partitions: listOf(PLACES),
     }),
   ],
-  /** Splits each partition, if the topic still has this ID. A child is placed as its parent is, and begins as a copy of it. */
+  /**
+   * Splits each partition, if the topic still has this ID. A child is placed as its parent is, and begins as a copy of it.
+   * `placementSum` is the {@link placementSumOf} the partitions whose replicas were checked.
+   */
   split: [
     28,
-    struct({ name: TEXT, topicId: INTEGER, topicCountMax: INTEGER, partitionCount: INTEGER }),
+    struct({
+      name: TEXT,
+      topicId: INTEGER,
+      topicCountMax: INTEGER,
+      partitionCount: INTEGER,
+      placementSum: INTEGER,
+    }),
   ],
 } as const satisfies CommandFormats;
 
@@ -118,13 +127,20 @@ export function growTopic(host: TopicHost, command: CommandOf<"grow">): TopicsOu
   return addGeneration(host, command);
 }
 
+/** It rises whenever the replicas of one of these partitions change. */
+export function placementSumOf(partitions: readonly CatalogueEntry[]): number {
+  return partitions.reduce((sum, { placementVersion }) => sum + placementVersion, 0);
+}
+
 export function splitTopic(host: TopicHost, command: CommandOf<"split">): TopicsOutcome {
   const { name, partitionCount } = command;
   const parents = host.topics.partitionsOf(name);
   const [first] = parents;
   // A replica that is leaving may be the only one that would have the children's records.
-  if (!first || !hasId(host, command) || parents.some(({ leaving }) => leaving.length > 0))
-    return refuse("PLACEMENT_STALE", { topic: name });
+  const isMoving = parents.some(({ leaving }) => leaving.length > 0);
+  // New voters would keep the children from electing leaders until they have copied the parent and a child.
+  const isStale = !hasId(host, command) || placementSumOf(parents) !== command.placementSum;
+  if (!first || isMoving || isStale) return refuse("PLACEMENT_STALE", { topic: name });
   const isByClient = host.topics.partitioned(name)?.isByKey === false;
   if (isByClient || partitionCount % parents.length !== 0 || partitionCount > PARTITION_COUNT_MAX)
     return refuse("FIELD_INVALID", { field: "partitions" });

@@ -14,6 +14,7 @@ import { encodeText } from "../../src/base/bytes.ts";
 import { allPartitions, partitionOfKey } from "../../src/base/partitions.ts";
 import { DAY_MS } from "../../src/base/units.ts";
 import type { Node } from "../../src/cluster/node.ts";
+import { placementSumOf } from "../../src/metadata/topic-commands.ts";
 import type { TopicSettings } from "../../src/topics/definitions/settings.ts";
 import { startNode } from "../support/simulated/node.ts";
 import { readToEnd } from "../support/topic-reads.ts";
@@ -68,7 +69,8 @@ async function startServer(t: TestContext, seed: number) {
     const { catalogue } = node.work;
     const { id = 0 } = catalogue.state.partitioned("t") ?? catalogue.state.get("t") ?? {};
     const command = { name: "t", topicId: id, topicCountMax: 100, partitionCount };
-    await catalogue.submit({ kind: "split", ...command });
+    const placementSum = placementSumOf(catalogue.state.partitionsOf("t"));
+    await catalogue.submit({ kind: "split", ...command, placementSum });
     await wait(seconds);
   };
   return { node, clock, fs, wait, append, write, split };

@@ -8,6 +8,7 @@ import { verifyDirectory } from "../../../src/cli/offline/verify-directory.ts";
 import type { Node } from "../../../src/cluster/node.ts";
 import { applyRest } from "../../../src/cluster/replicas/apply-rest.ts";
 import { RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
+import { placementSumOf } from "../../../src/metadata/topic-commands.ts";
 import { hasHardLinks } from "../../../src/storage/seed.ts";
 import type { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { PartitionState } from "../../../src/topics/state/partition-state.ts";
@@ -36,10 +37,14 @@ async function withTopic(serverCount: 1 | 3, seed = 1): Promise<Several> {
 }
 
 /** Proposes the catalogue's command, without the checks of a request. */
-function split({ work: { catalogue } }: Node, partitionCount: number): Promise<unknown> {
+function split(
+  { work: { catalogue } }: Node,
+  partitionCount: number,
+  placementSum = placementSumOf(catalogue.state.partitionsOf("t")),
+): Promise<unknown> {
   const { id = 0 } = catalogue.state.partitioned("t") ?? catalogue.state.get("t") ?? {};
   const command = { name: "t", topicId: id, topicCountMax: 1_000, partitionCount };
-  return catalogue.submit({ kind: "split", ...command });
+  return catalogue.submit({ kind: "split", ...command, placementSum });
 }
 
 function replicaOf({ opened }: Server, partition: number) {
@@ -216,6 +221,65 @@ test("a child without a seed does not lead while the replicas with records are d
   await checkSplit(cluster, 2);
 });
 
+test("a follower applies a split in its log before a snapshot, so a child outlasts any one server", async () => {
+  const cluster = await withTopic(3);
+  const [a, b] = [cluster.server("a"), cluster.server("b")];
+  await cluster.lead("_cluster", "a");
+  cluster.kill("b");
+  // The entry is committed with "c", which does not learn that.
+  const seedPause = replicaOf(a, 0)?.machine.seedPause ?? assert.fail();
+  const begin = seedPause.begin.bind(seedPause);
+  seedPause.begin = (count) => {
+    cluster.kill("c");
+    begin(count);
+  };
+  await cluster.run(split(a.node, 2));
+  await cluster.until(() => replicaOf(a, 1) !== undefined);
+  replicaOf(a, 1)?.raft.stop(new ProglogError("DRAINING", "Stopped"));
+  const dropEntries = async (server: Server) => {
+    const { checkpointer, raft } = replicaOf(server, 0) ?? assert.fail();
+    assert.ok(await cluster.run(checkpointer.dropEntriesThrough(raft.appliedIndex)));
+  };
+  await dropEntries(a);
+  await cluster.start("b", OPTIONS);
+  await cluster.until(() => replicaOf(b, 0)?.machine.state.lineage?.isPruned === true);
+  await dropEntries(b);
+  assert.equal(replicaOf(b, 1)?.machine.state.nextOffset, 0);
+  cluster.kill("a");
+  await cluster.start("c", OPTIONS);
+  await checkSplit(cluster, 2);
+});
+
+test("a parent keeps its replicas until a majority has the children's records", async () => {
+  const cluster = await withTopic(3);
+  const a = cluster.server("a");
+  const { catalogue } = a.node.work;
+  for (const { fs } of cluster.running())
+    fs.failNext({ op: "link", path: /^topics\/\d+\//, times: ALWAYS }, "ENOSPC");
+  await cluster.run(split(a.node, 2));
+  await cluster.until(() => leaderOf(cluster, 0, 2) !== undefined);
+  const { entry, handle, raft } = replicaOf(a, 0) ?? assert.fail();
+  await cluster.run(handle.update({ replicationFactor: 1 }, []));
+  const placementOf = () => catalogue.state.byId(entry.id) ?? assert.fail();
+  await cluster.until(() => placementOf().replicas.length === 1, 60_000);
+  await cluster.clock.advance(2_000);
+  assert.equal(raft.conf.voters.length, 3);
+  for (const { fs } of cluster.running()) fs.clearFaults();
+  await cluster.until(() => placementOf().leaving.length === 0);
+});
+
+test("a split is refused if the replicas have changed since they were checked", async () => {
+  const cluster = await withTopic(3);
+  const a = cluster.server("a");
+  const partitions = () => a.node.work.catalogue.state.partitionsOf("t");
+  const checked = placementSumOf(partitions());
+  await cluster.run(replicaOf(a, 0)?.handle.update({ replicationFactor: 1 }, []) ?? assert.fail());
+  await cluster.until(() =>
+    partitions().every(({ replicas, leaving }) => replicas.length + leaving.length === 1),
+  );
+  await assert.rejects(cluster.run(split(a.node, 2, checked)), { reason: "PLACEMENT_STALE" });
+});
+
 for (const [step, path] of [
   ["seed", /\.seed-/],
   ["child", /^topics\/\d+\//],
@@ -246,6 +310,16 @@ for (const [step, path] of [
     assert.deepEqual(await seedsOf(cluster.server("a")), []);
     assert.deepEqual(namesOf(cluster.server("a"), /\.(log|keys)$/), []);
     assert.deepEqual(cluster.server("a").failures, []);
+  });
+
+  test(`a start writes the seed again if that is lost before the ${step} is complete`, async () => {
+    const cluster = await stuck();
+    const server = cluster.server("a");
+    cluster.kill("a");
+    server.fs.clearFaults();
+    for (const name of await seedsOf(server)) await server.fs.removeDir(`topics/${name}`);
+    await cluster.start("a", OPTIONS);
+    await checkSplit(cluster, 2);
   });
 
   if (step === "child") {

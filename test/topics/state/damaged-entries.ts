@@ -272,7 +272,15 @@ const CATALOGUE_COMMAND: { readonly [K in CatalogueCommand["kind"]]: CatalogueCo
     groups: [{ name: "g", createTimeUs: 3, settings: {} }],
     partitions: [placesOf("n1")],
   },
-  split: { kind: "split", clockUs: 15, name: "a", topicId: 2, topicCountMax: 9, partitionCount: 2 },
+  split: {
+    kind: "split",
+    clockUs: 15,
+    name: "a",
+    topicId: 2,
+    topicCountMax: 9,
+    partitionCount: 2,
+    placementSum: 1,
+  },
   createPartitioned: {
     kind: "createPartitioned",
     clockUs: 14,

@@ -2,6 +2,7 @@ import { ownIdOf } from "../../../../src/base/generations.ts";
 import { parsePartitionName } from "../../../../src/base/partitions.ts";
 import { splitOfChild } from "../../../../src/cluster/replicas/seeds.ts";
 import type { CatalogueEntry } from "../../../../src/metadata/catalogue-topics.ts";
+import { placementSumOf } from "../../../../src/metadata/topic-commands.ts";
 import type { Turn } from "./turn.ts";
 
 /** A topic is split until it has so many partitions. */
@@ -19,7 +20,9 @@ export function splitTopic({ draw, isCurrent, leader: { entry, handle, node } }:
       {},
     );
   const topic = { name: entry.name, topicId: entry.id, topicCountMax: 100 };
-  return node.work.catalogue.submit({ kind: "split", ...topic, partitionCount });
+  const { catalogue } = node.work;
+  const placementSum = placementSumOf(catalogue.state.partitionsOf(entry.name));
+  return catalogue.submit({ kind: "split", ...topic, partitionCount, placementSum });
 }
 
 /** Undefined unless the partition is the child of a split. */
