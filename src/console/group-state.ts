@@ -7,7 +7,7 @@ import {
   ReachedLimit,
 } from "../gen/proglog/v1/group_service_pb.ts";
 import { age, ago, count, countDeadLetters, countRecords, orUnknown, UNKNOWN } from "./text.ts";
-import { sumText } from "./topic-state.ts";
+import { boundText, sumText } from "./topic-state.ts";
 
 /** A busy group reaches some of its limits for a moment: that holds nobody up. */
 const HELD_UP_MS = 60_000;
@@ -50,7 +50,7 @@ export function figureOf(
   { status, incomplete }: Group,
   name: "delayedRecords" | "asideRecords" | "activeMembers",
 ): string {
-  return sumText(status?.[name], incomplete);
+  return boundText(status?.[name], incomplete, status?.dividing);
 }
 
 type JobCount = "queued" | "running" | "retrying" | "blockedByDeadLetter" | "blockedByRetry";
@@ -78,9 +78,10 @@ type Figure = readonly [title: string, text: string];
 /** The disjoint parts of the lag. */
 export function lagParts(progress: Progress): readonly [Figure, Figure, Figure, Figure] {
   const { status, incomplete = false } = progress;
+  const running = status?.jobCounts?.running ?? status?.inFlightRecords;
   return [
     ["Queued", jobCountText(progress, "queued")],
-    ["Running", sumText(status?.jobCounts?.running ?? status?.inFlightRecords, incomplete)],
+    ["Running", boundText(running, incomplete, status?.dividing)],
     ["Awaiting retry", jobCountText(progress, "retrying")],
     ["Blocked", jobCountText(progress, ...BLOCKED)],
   ];
@@ -115,6 +116,7 @@ export function healthOf(group: Group): Status | undefined {
     return { text: "settings differ", tone: "caution" };
   if (status === undefined || incomplete) return { text: "incomplete", tone: "caution" };
   if (isPaused(group)) return { text: "paused", tone: "caution" };
+  if (status.dividing) return { text: "being split", tone: "" };
   if (status.moving) return { text: "moving", tone: "" };
   if (isMost(...BLOCKED)) return { text: "blocked", tone: "bad" };
   if (lacksWorkers(group)) return { text: "no workers", tone: "caution" };
@@ -140,9 +142,9 @@ export function oldestPendingText({ status, incomplete }: Group): string {
   return status === undefined || incomplete ? UNKNOWN : ago(status.oldestOpenTimeUnixUs);
 }
 
-/** Undefined while the server knows only a lower bound. */
+/** Undefined while the server knows only a lower bound or an estimate. */
 export function exactLagOf({ status, incomplete }: Progress): number | undefined {
-  if (status === undefined || incomplete) return undefined;
+  if (status === undefined || incomplete || status.dividing) return undefined;
   const isCounting = status.blockedRecords === undefined && status.keysBehind > 0;
   return isCounting ? undefined : Number(status.lagRecords);
 }
@@ -150,7 +152,8 @@ export function exactLagOf({ status, incomplete }: Progress): number | undefined
 export function lagText(group: Progress): string {
   const lagRecords = group.status?.lagRecords ?? 0n;
   if (exactLagOf(group) !== undefined) return count(lagRecords);
-  return lagRecords > 0n ? `at least ${count(lagRecords)}` : UNKNOWN;
+  const bound = group.status?.dividing ? "about" : "at least";
+  return lagRecords > 0n ? `${bound} ${count(lagRecords)}` : UNKNOWN;
 }
 
 /** How far a group is behind, in a word or two; undefined when it has finished everything. */

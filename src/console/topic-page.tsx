@@ -38,7 +38,7 @@ import { settingsOf, updateOf } from "./settings.ts";
 import { SettingsForm } from "./settings-form.tsx";
 import { Subject } from "./subject.tsx";
 import { ago, clockTime, count, size } from "./text.ts";
-import { type Layout, layoutOf, readTopic, recordsText, sumText, totalsOf } from "./topic-state.ts";
+import { type Layout, layoutOf, readTopic, recordsText, boundText, totalsOf } from "./topic-state.ts";
 import { TransactionsPart, TransactionWarning } from "./transactions-part.tsx";
 import { Trimming } from "./trimming.tsx";
 
@@ -170,7 +170,7 @@ function TopicFigures(props: {
   if (totals === undefined) return null;
   const isPartial = totals.unknown.length > 0;
   const records = ["Records", recordsText(totals)] as const;
-  const bytes = ["Size", sumText(totals.diskBytes, isPartial, size)] as const;
+  const bytes = ["Size", boundText(totals.diskBytes, isPartial, totals.isSplitting, size)] as const;
   const verified = describeVerified(verificationsOf(props.response), ago);
   const archive = verified === undefined ? [] : [["Archive verified", verified] as const];
   if (status === undefined) {

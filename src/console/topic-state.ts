@@ -64,6 +64,8 @@ export interface Totals {
   /** Compaction or erasure may have removed some of those records. */
   readonly hasGaps: boolean;
   readonly diskBytes: bigint;
+  /** Partitions may share files, which `diskBytes` counts for each. */
+  readonly isSplitting: boolean;
   readonly lastAppendUs: bigint | undefined;
   /** The partitions that the sums leave out. */
   readonly unknown: readonly number[];
@@ -82,6 +84,7 @@ export function totalsOf({ status, partitions }: GetTopicResponse): Totals | und
     records: sum((one) => ownCountOf(one, all)),
     hasGaps: known.some(hasGaps),
     diskBytes: sum((one) => one.diskBytes),
+    isSplitting: known.some(({ split }) => split !== undefined),
     lastAppendUs: times.length === 0 ? undefined : times.reduce(maxBigInt),
     unknown,
     isUnused: unknown.length === 0 && sum(logEndOf) === 0n,
@@ -96,9 +99,18 @@ export function hasGaps({ compaction, dividedOffsets, keyErasure }: TopicStatus)
 }
 
 export function recordsText(totals: Pick<Totals, "records" | "hasGaps" | "unknown">): string {
-  const isPartial = totals.unknown.length > 0;
-  if (!totals.hasGaps || totals.records === 0n) return sumText(totals.records, isPartial);
-  return isPartial ? UNKNOWN : `up to ${count(totals.records)}`;
+  return boundText(totals.records, totals.unknown.length > 0, totals.hasGaps);
+}
+
+/** As {@link sumText}, for a sum that may be too high. */
+export function boundText(
+  sum: number | bigint | undefined,
+  isPartial: boolean,
+  isUpperBound = false,
+  print: (known: number | bigint) => string = count,
+): string {
+  if (!isUpperBound || !sum) return sumText(sum, isPartial, print);
+  return isPartial ? UNKNOWN : `up to ${print(sum)}`;
 }
 
 /** Prints a sum. One that leaves out partitions is only a lower bound. */

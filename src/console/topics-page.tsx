@@ -23,7 +23,7 @@ import {
   PARTITIONS_MS,
   readTopic,
   recordsText,
-  sumText,
+  boundText,
   type Totals,
   totalsOf,
 } from "./topic-state.ts";
@@ -164,7 +164,7 @@ function TopicTable({ rows, loads }: { readonly rows: readonly Row[]; readonly l
             <td class={isPartial || totals?.hasGaps ? "wrapped" : ""}>
               {orUnknown(totals, recordsText)}
             </td>
-            <td class="more">{sumText(totals?.diskBytes, isPartial, size)}</td>
+            <td class="more">{boundText(totals?.diskBytes, isPartial, totals?.isSplitting, size)}</td>
             <td class="more">
               {orUnknown(isPartial ? undefined : totals, (all) => ago(all.lastAppendUs))}
             </td>
@@ -184,7 +184,9 @@ function TopicTable({ rows, loads }: { readonly rows: readonly Row[]; readonly l
 function DeadLetterCount({ topic, own }: { readonly topic: string; readonly own: Row["groups"] }) {
   if (own?.length === 0) return <>–</>;
   const sum = own?.reduce((all, { status }) => all + (status?.asideRecords ?? 0), 0);
-  const text = sumText(sum, own?.some((one) => one.incomplete || !one.status) === true);
+  const isPartial = own?.some((one) => one.incomplete || !one.status) === true;
+  const isDividing = own?.some((one) => one.status?.dividing);
+  const text = boundText(sum, isPartial, isDividing);
   return sum ? (
     <a class="behind" href={placeOf("topics", topic, "groups")}>
       {text}

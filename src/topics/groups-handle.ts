@@ -880,6 +880,7 @@ export class GroupsHandle implements PartitionGroups {
       activeMembers: state.members.activeCount,
       overtakenRecords: state.overtaken,
       heldBackRecords: this.#led.replica.state.heldBackRecords,
+      ...(!topic.isCountedFrom(state.position) && { isDividing: true as const }),
       isFailed: this.isFailed(name),
       halt,
       blockingOffset: blockingOffsetOf(state, halt),

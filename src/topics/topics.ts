@@ -520,6 +520,8 @@ export interface GroupProgress extends Lag {
   readonly delayedRecords: number;
   /** The records from the first offset of an open transaction on. */
   readonly heldBackRecords: number;
+  /** The counts may include the jobs of other partitions, or be estimates. */
+  readonly isDividing?: true;
   /** The leader delivers nothing, because an invariant is broken. Unlike `halt`, this is not replicated. */
   readonly isFailed: boolean;
   /** Why no new records are delivered. */

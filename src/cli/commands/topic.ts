@@ -337,7 +337,7 @@ async function sizedTable(
     return [
       name,
       status && sumOf(status, (one) => ownCountOf(one, status)),
-      status && printSizeRoughly(Number(sumOf(status, ({ diskBytes }) => diskBytes))),
+      status && printTotalSize(status, printSizeRoughly),
       createTime && printRoughly(Date.now() - timestampMs(createTime)),
       ...last.cellsOf(topic),
     ];
@@ -381,6 +381,12 @@ function describeStatus(status: TopicStatus | undefined): readonly (readonly Cel
   ];
 }
 
+/** During a split, each partition counts the files that it shares with others. */
+function printTotalSize(statuses: readonly TopicStatus[], print: (bytes: number) => string): string {
+  const size = print(Number(sumOf(statuses, ({ diskBytes }) => diskBytes)));
+  return statuses.some(({ split }) => split !== undefined) ? `up to ${size}` : size;
+}
+
 /** @param statuses of all partitions; undefined if one is unknown */
 function describeTotals(
   statuses: readonly TopicStatus[] | undefined,
@@ -398,7 +404,7 @@ function describeTotals(
   };
   return [
     ["records", sumOf(statuses, (one) => ownCountOf(one, statuses))],
-    ["disk bytes", approximateSize(Number(sumOf(statuses, ({ diskBytes }) => diskBytes)))],
+    ["disk bytes", printTotalSize(statuses, approximateSize)],
     ["last append", lastUs < 0 ? "never" : printTime(lastUs)],
     ...describeTransactions(statuses),
     ...describeCompaction(compactions.length === 0 ? undefined : compaction),

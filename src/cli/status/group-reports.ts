@@ -29,10 +29,25 @@ const STATUS_COLUMNS = ["LAG", "BLOCKED", "IN FLIGHT", "WAITING", "DEAD LETTERS"
 
 type Progress = Pick<Group, "status"> & { readonly incomplete?: boolean };
 
+/** Qualifies a count of jobs. An unknown partition adds none, and the partitions of a split may count the same ones. */
+function countPrefix({ status, incomplete }: Progress): string {
+  if (status?.dividing) return incomplete ? "about " : "up to ";
+  return incomplete ? AT_LEAST : "";
+}
+
 /** The lag is a lower bound while a partition is unknown, or the records that wait behind their keys are not counted. */
 function lagPrefix({ status, incomplete }: Progress): string {
+  if (status?.dividing) return "about ";
   const isCounted = status?.blockedRecords !== undefined || status?.keysBehind === 0;
   return isCounted && !incomplete ? "" : AT_LEAST;
+}
+
+export function printCount(group: Progress, count: number | bigint | undefined): Cell {
+  return bounded(countPrefix(group), count);
+}
+
+function bounded(prefix: string, count: number | bigint | undefined): Cell {
+  return prefix === "" || count === undefined ? count : `${prefix}${count.toLocaleString("en")}`;
 }
 
 export function printLag(group: Progress): string {
@@ -42,8 +57,6 @@ export function printLag(group: Progress): string {
 /** The cells under {@link STATUS_COLUMNS}. */
 function statusCells(group: Progress): Cell[] {
   const { status, incomplete } = group;
-  const bounded = (prefix: string, count: number | bigint | undefined) =>
-    prefix === "" ? count : `${prefix}${count?.toLocaleString("en")}`;
   const oldestUs = status?.oldestOpenTimeUnixUs;
   const ageMs = oldestUs === undefined ? undefined : Date.now() - Number(oldestUs) / 1_000;
   const noAge = incomplete ? "unknown" : undefined;
@@ -51,7 +64,7 @@ function statusCells(group: Progress): Cell[] {
   return [
     bounded(lagPrefix(group), status?.lagRecords),
     status?.blockedRecords ?? "unknown",
-    ...counts.map((count) => bounded(incomplete ? AT_LEAST : "", count)),
+    ...counts.map((count) => printCount(group, count)),
     ageMs === undefined ? noAge : `${incomplete ? AT_LEAST : ""}${printRoughly(ageMs)}`,
   ];
 }
@@ -62,7 +75,7 @@ export function groupTable(groups: readonly Group[]): string {
     const { name, status } = group;
     const label = group.effectiveSettings?.paused ? `${name} (paused)` : name;
     const row = [status?.failed ? `${name} (failed)` : label, ...statusCells(group)];
-    return hasDelayed ? [...row, status?.delayedRecords] : row;
+    return hasDelayed ? [...row, printCount(group, status?.delayedRecords)] : row;
   });
   return table(["GROUP", ...STATUS_COLUMNS, ...(hasDelayed ? ["DELAYED"] : [])], rows);
 }
@@ -95,7 +108,7 @@ function describeStatus(group: Group, status: GroupStatus): (readonly [string, C
   const appended = oldestUs === undefined ? [] : [`appended ${printTime(Number(oldestUs))}`];
   const hasOffsets = group.partitions.length === 0;
   const oldest = [...(hasOffsets ? [`offset ${status.oldestOpenOffset}`] : []), ...appended];
-  const bound = group.incomplete ? AT_LEAST : "";
+  const bound = countPrefix(group);
   const count = (records: number | bigint) => `${bound}${countRecords(records)}`;
   const blocked =
     blockedRecords === undefined ? "unknown" : `${countRecords(blockedRecords)} of the lag`;
@@ -105,7 +118,7 @@ function describeStatus(group: Group, status: GroupStatus): (readonly [string, C
       : ["partitions", group.partitions.length],
     ["lag", printLag(group)],
     ["blocked", blocked],
-    ["delayed", delayed === undefined ? "unknown" : `${countRecords(delayed)} not due yet`],
+    ["delayed", delayed === undefined ? "unknown" : `${count(delayed)} not due yet`],
     ["oldest open", oldest.join(", ") || (group.incomplete ? "unknown" : "none")],
     ["in flight", `${count(status.inFlightRecords)} of ${bound}${plural(activeMembers, "member")}`],
     ["waiting", count(status.waitingRecords)],
@@ -146,7 +159,8 @@ export function printHoldUp({ status, effectiveSettings, incomplete, partitions 
   const holdUp = status && holdUpOf(status, effectiveSettings?.paused);
   if (status?.partitionsAtShare && holdUp === LIMITS[status.reachedLimit])
     return `the share of ${holdUp} in ${status.partitionsAtShare} of ${partitions.length} partitions`;
-  return holdUp === undefined || (holdUp === NOTHING && incomplete) ? "unknown" : holdUp;
+  const isPartial = incomplete || status?.dividing;
+  return holdUp === undefined || (holdUp === NOTHING && isPartial) ? "unknown" : holdUp;
 }
 
 function holdUpOf(status: GroupStatus, isPaused = false): string {

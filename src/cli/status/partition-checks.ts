@@ -46,7 +46,7 @@ async function* examineTopic(server: ServerConnection, topic: string): AsyncGene
     }
     const left = describeSplit(answer, printSizeRoughly);
     if (left.length > 0) {
-      const fix = `It finishes by itself while all replicas are running. To follow it, run proglog topic add-partitions ${topic} --total ${answer.partitions.length}.`;
+      const fix = `It finishes when its running jobs have ended, if all replicas are running and have disk space. To follow it, run proglog topic get ${topic}.`;
       yield warning(CHECK, `the split of topic ${topic} is unfinished: ${left.join("; ")}`, fix);
     }
     if (differing.length > 0) {

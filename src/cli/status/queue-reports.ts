@@ -7,15 +7,16 @@ import { type Cell, columns, table } from "../results.ts";
 import { retriesOf } from "../retries.ts";
 import { GROUP_SETTINGS } from "../settings.ts";
 import { printCommand } from "../shell-command.ts";
-import { describeActivity, printHoldUp, printWait } from "./group-reports.ts";
+import { describeActivity, printCount, printHoldUp, printWait } from "./group-reports.ts";
 
 const UNKNOWN = "unknown";
 const SHOWN_SETTINGS = ["lease", "decode-grace", "max-concurrency", "max-rate", "rate-period"];
 
 /** The numbers of jobs by state. */
-function countsOf({ status, incomplete }: Group): Record<string, Cell> {
+function countsOf(queue: Group): Record<string, Cell> {
+  const { status } = queue;
   const counts = status?.jobCounts;
-  const bounded = (count?: number) => (incomplete ? `at least ${count ?? 0}` : (count ?? UNKNOWN));
+  const bounded = (count?: number) => printCount(queue, count) ?? UNKNOWN;
   const estimated = (count?: bigint) => (counts?.estimated ? `about ${count}` : (count ?? UNKNOWN));
   return {
     queued: estimated(counts?.queued),
@@ -63,7 +64,7 @@ export function describeQueue(queue: Group): string {
   };
   return columns([
     ...Object.entries(countsOf(queue)),
-    ["delayed", status?.delayedRecords ?? UNKNOWN],
+    ["delayed", printCount(queue, status?.delayedRecords) ?? UNKNOWN],
     ...Object.entries(losses).filter(([, count]) => count),
     ...describeActivity(queue),
     ["held up by", printHoldUp(queue)],

@@ -477,7 +477,7 @@ const TOPICS = labelled<LocalReplica>(["topic"], {
     ({ handle }) => handle.usage.readBytes,
   ),
   proglog_topic_size_bytes: gauge(
-    "Size of the topic's files on this server.",
+    "Size of the topic's files on this server. During a split, a shared file counts for each of its partitions.",
     ({ machine }) => machine.status.diskBytes,
   ),
   proglog_topic_led_size_bytes: gauge(
@@ -487,7 +487,7 @@ const TOPICS = labelled<LocalReplica>(["topic"], {
   proglog_topic_led_partitions: gauge("Partitions of the topic that this server leads.", isLed),
   proglog_topic_delayed_records: gauge(
     "Delayed records of the topic that consumer groups cannot receive yet. They do not count in any lag.",
-    ({ machine }) => machine.state.delays.waiting.count,
+    (replica) => ifPruned(replica, replica.machine.state.delays.waiting.count),
   ),
   proglog_topic_delayed_removed_records_total: counter(
     "Delayed records that a trim, retention by size or a repair removed before they were due.",
@@ -519,7 +519,12 @@ interface GroupAges {
   readonly blockedCount: number | undefined;
 }
 
-interface GroupNow extends Pick<LocalReplica, "entry"> {
+/** After a split, a count includes the jobs of other partitions until the state is pruned. */
+function ifPruned({ machine }: Pick<LocalReplica, "machine">, count: number): number | undefined {
+  return machine.state.lineage?.isPruned === false ? undefined : count;
+}
+
+interface GroupNow extends Pick<LocalReplica, "entry" | "machine"> {
   readonly lag: Lag;
   readonly state: GroupState;
   readonly ages: GroupAges | undefined;
@@ -576,19 +581,20 @@ const GROUPS = labelled<GroupNow>(["topic", "group"], {
   ),
   proglog_group_running_records: gauge(
     "Records that are leased to workers.",
-    ({ state }) => state.inFlight,
+    (group) => ifPruned(group, group.state.running),
   ),
   proglog_group_in_flight_records: gauge(
     "Records that members of the consumer group hold or that are waiting for redelivery.",
-    ({ state }) => state.inFlight + state.waiting + state.packed.retriedCount,
+    ({ state, ...group }) =>
+      ifPruned(group, state.running + state.waiting + state.packed.retriedCount),
   ),
   proglog_group_aside_records: gauge(
     "Dead letters: records that the consumer group has stopped retrying, and that have not been retried or skipped.",
-    ({ state }) => state.deadLetterCount,
+    (group) => ifPruned(group, group.state.deadLetterCount),
   ),
   proglog_group_blocking_aside_records: gauge(
     "Dead letters that block the later records of their keys.",
-    ({ state }) => countBlocking(state),
+    (group) => ifPruned(group, countBlocking(group.state)),
   ),
   proglog_group_aside_bytes: gauge(
     "Memory that the consumer group's dead letters use of their budget, without their reasons.",
@@ -796,6 +802,7 @@ export class TopicMetrics implements MetricSource<number> {
       const lag = lagOf(state, machine.state);
       const now = {
         entry,
+        machine,
         lag,
         state,
         isStopped,

@@ -280,6 +280,7 @@ export function toMessage(topic: string, info: GroupInfo): MessageInitShape<type
       overtakenRecords: BigInt(status.overtakenRecords),
       delayedRecords: BigInt(status.delayedRecords),
       heldBackRecords: BigInt(status.heldBackRecords),
+      ...(status.isDividing && { dividing: true }),
       failed: status.isFailed,
       moving: halt === "moving",
       reachedLimit: limit === undefined ? ReachedLimit.UNSPECIFIED : REACHED_LIMITS[limit],

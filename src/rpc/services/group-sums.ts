@@ -119,6 +119,7 @@ function sumStatus(statuses: readonly GroupStatus[], isIncomplete: boolean): Gro
     sum.heldBackRecords += status.heldBackRecords;
     sum.moving ||= status.moving;
     sum.failed ||= status.failed;
+    if (status.dividing) sum.dividing = true;
     if ((SEVERITY[status.reachedLimit] ?? 1) > (SEVERITY[sum.reachedLimit] ?? 1)) {
       sum.reachedLimit = status.reachedLimit;
       sum.blockingJob = status.blockingJob;

@@ -301,10 +301,11 @@ export interface Admin {
      * Raises the number of a topic's partitions to `total`, unless it has that many. A topic that is partitioned by key, or has
      * one partition, is split, so `total` must be a multiple of the present number. In a topic that is partitioned by client, later
      * records of a key may go to another partition than its earlier ones.
-     * @param options with `partitioning: "client"`, a topic with one partition is partitioned by client from then on
+     * @param options with `partitioning: "client"`, a topic with one partition is partitioned by client from then on.
+     * It is required if Kafka's producers append to such a topic
      */
     addPartitions(name: string, total: number, options?: {
-        readonly partitioning?: "client";
+        readonly partitioning?: "key" | "client";
     }): Promise<void>;
     /** Permanently deletes a topic with its records and consumer groups. Logs a warning if the archive may lack its last changes. */
     deleteTopic(name: string): Promise<void>;
