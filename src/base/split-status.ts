@@ -43,7 +43,10 @@ export function describeSplit(
     awaited > 0 && `waiting for ${awaited} of the jobs and transactions that were running`,
     rewriting.length > 0 &&
       `${printSize(bytes)} to divide in ${rewriting.length} ${rewriting.length === 1 ? "replica" : "replicas"}`,
-    ...[...silent].map((serverId) => `the progress on server ${serverId} is unknown (if it is down, start or replace it)`),
+    ...[...silent].map(
+      (serverId) =>
+        `the progress on server ${serverId} is unknown (if it is down, start or replace it)`,
+    ),
   ].filter((phrase) => phrase !== false);
   return phrases.length > 0 ? phrases : ["finishing"];
 }

@@ -38,7 +38,14 @@ import { settingsOf, updateOf } from "./settings.ts";
 import { SettingsForm } from "./settings-form.tsx";
 import { Subject } from "./subject.tsx";
 import { ago, clockTime, count, size } from "./text.ts";
-import { type Layout, layoutOf, readTopic, recordsText, boundText, totalsOf } from "./topic-state.ts";
+import {
+  boundText,
+  type Layout,
+  layoutOf,
+  readTopic,
+  recordsText,
+  totalsOf,
+} from "./topic-state.ts";
 import { TransactionsPart, TransactionWarning } from "./transactions-part.tsx";
 import { Trimming } from "./trimming.tsx";
 

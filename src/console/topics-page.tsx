@@ -17,13 +17,13 @@ import { PollFailure } from "./poll-failure.tsx";
 import { groups, may, topics } from "./session.ts";
 import { ago, count, orUnknown, rate, size, visible } from "./text.ts";
 import {
+  boundText,
   findTopics,
   type Layout,
   layoutOf,
   PARTITIONS_MS,
   readTopic,
   recordsText,
-  boundText,
   type Totals,
   totalsOf,
 } from "./topic-state.ts";
@@ -164,7 +164,9 @@ function TopicTable({ rows, loads }: { readonly rows: readonly Row[]; readonly l
             <td class={isPartial || totals?.hasGaps ? "wrapped" : ""}>
               {orUnknown(totals, recordsText)}
             </td>
-            <td class="more">{boundText(totals?.diskBytes, isPartial, totals?.isSplitting, size)}</td>
+            <td class="more">
+              {boundText(totals?.diskBytes, isPartial, totals?.isSplitting, size)}
+            </td>
             <td class="more">
               {orUnknown(isPartial ? undefined : totals, (all) => ago(all.lastAppendUs))}
             </td>

@@ -40,8 +40,14 @@ test("a split is shown until it has finished", async (t) => {
   assert.match(await run(`${add} 4 --partitioning client`, EXIT.usage), /partitioned by key/);
   assert.match(await run(`${add} 64 --dry-run`), /Would add 62 partitions/);
   assert.match(await run(`${add} 8 --no-wait`), /Added 6 partitions/);
-  assert.match(await run("topic get jobs"), /^disk bytes +up to .*^split +waiting for \d+ of the jobs/ms);
-  await eventually("the jobs are divided", async () => !(await groups.getGroup(names)).group?.status?.dividing);
+  assert.match(
+    await run("topic get jobs"),
+    /^disk bytes +up to .*^split +waiting for \d+ of the jobs/ms,
+  );
+  await eventually(
+    "the jobs are divided",
+    async () => !(await groups.getGroup(names)).group?.status?.dividing,
+  );
   const metrics = await (await fetch(`http://${server.address}/metrics`)).text();
   assert.match(metrics, /^proglog_group_running_records\{topic="jobs".* 1$/m);
   const { stdout } = await server.run(["doctor", server.address]);

@@ -382,7 +382,10 @@ function describeStatus(status: TopicStatus | undefined): readonly (readonly Cel
 }
 
 /** During a split, each partition counts the files that it shares with others. */
-function printTotalSize(statuses: readonly TopicStatus[], print: (bytes: number) => string): string {
+function printTotalSize(
+  statuses: readonly TopicStatus[],
+  print: (bytes: number) => string,
+): string {
   const size = print(Number(sumOf(statuses, ({ diskBytes }) => diskBytes)));
   return statuses.some(({ split }) => split !== undefined) ? `up to ${size}` : size;
 }

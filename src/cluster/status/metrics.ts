@@ -579,9 +579,8 @@ const GROUPS = labelled<GroupNow>(["topic", "group"], {
     "Records that have become dead letters.",
     ({ state }) => state.outcomes.deadLettered,
   ),
-  proglog_group_running_records: gauge(
-    "Records that are leased to workers.",
-    (group) => ifPruned(group, group.state.running),
+  proglog_group_running_records: gauge("Records that are leased to workers.", (group) =>
+    ifPruned(group, group.state.running),
   ),
   proglog_group_in_flight_records: gauge(
     "Records that members of the consumer group hold or that are waiting for redelivery.",

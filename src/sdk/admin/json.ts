@@ -344,6 +344,7 @@ function decodeProgress(status: unknown): GroupProgress {
     deadLetters: count("asideRecords"),
     overtakenRecords: count("overtakenRecords"),
     activeMembers: count("activeMembers"),
+    ...(field("dividing") === true && { isDividing: true }),
     isSeeking: field("moving") === true,
     isFailed: field("failed") === true,
     reachedLimit: limit === UNSPECIFIED ? undefined : `${LIMITS[limit] ?? limit}`,

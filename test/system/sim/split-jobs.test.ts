@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { partitionOfKey } from "../../../src/base/partitions.ts";
+import { describeGroup } from "../../../src/cli/status/group-reports.ts";
+import { lagText } from "../../../src/console/group-state.ts";
 import { JobState, Outcome, UnknownCause } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { failsWith, type PartitionedClients, simulated } from "./partitioned-clients.ts";
 
@@ -248,6 +250,9 @@ test("dead letters, delayed jobs and schedules are in one partition after a spli
       assert.deepEqual(await countsOf(), [2_500, 300, 12, 300, 308, 0]);
 
       await queue.split(3);
+      const { group: early = assert.fail() } = await groups.getGroup(NAMES);
+      assert.match(describeGroup(early), /^lag +about .*^dead letters +(up to|about) /ms);
+      assert.match(lagText(early), /^about /);
       assert.deepEqual(await countsOf(), [2_500, 300, 12, 300, 308, 0]);
       const { schedules } = await groups.listSchedules({ topic: TOPIC });
       assert.deepEqual(
