@@ -7,12 +7,14 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { CutWriter } from "../../src/archive/cuts/cut-writer.ts";
 import { AbortSource } from "../../src/base/abortable.ts";
 import { encodeText } from "../../src/base/bytes.ts";
+import { ProglogError } from "../../src/base/errors.ts";
 import { ERASE_AUTO } from "../../src/base/setting-definitions.ts";
 import { DAY_MS } from "../../src/base/units.ts";
 import { readStoppedServer } from "../../src/cluster/backup/stopped-server.ts";
 import { RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
 import { ORDER_NONE } from "../../src/topics/definitions/settings.ts";
 import { OUTCOME_DONE } from "../../src/topics/groups/commands.ts";
+import { GroupsHandle } from "../../src/topics/groups-handle.ts";
 import type { Partition } from "../../src/topics/topics.ts";
 import { testCore } from "../support/raft-core.ts";
 import { readOnly } from "../support/read-only.ts";
@@ -203,6 +205,57 @@ test("a cut from before a split gives each child the records of its parent", asy
   const { cut, content } = await restore();
   assert.deepEqual([cut?.number, content], [1, expected]);
 });
+
+for (const when of ["before", "after"])
+  test(`a running job and the output of its transaction agree at a cut ${when} that`, async (t) => {
+    const { backUp, node, restore, split, store, wait, write } = await begin(t);
+    const { transactions } = node.cluster;
+    await write("a");
+    const { groups, info } = node.topics.topic("t");
+    const commit = async (id: string, deliveryId: number, offsets: number[]) => {
+      const part = {
+        records: [toBody({ key: OF_PARENT, value: id })],
+        conditions: [],
+        readOnly: [],
+      };
+      const plan = async () => [{ ...part, partitionId: info.id }];
+      const settlement = { group: "g", deliveries: [{ deliveryId, offsets, earlierOffsets: [] }] };
+      const options = { firstAttemptMs: undefined, writer: undefined, settlement };
+      await transactions.commit(info.id, { id, plan, ...options }, new AbortSource());
+      await wait(2);
+    };
+    const saveCut = async () => {
+      const taken = (await transactions.cuts.take()) ?? assert.fail();
+      await new CutWriter(store, transactions.cuts).write(taken);
+      await backUp();
+    };
+    await groups.create("g", 0, { order: ORDER_NONE, leaseMs: 20_000 });
+    const { deliveryId = 0 } = (await receive(node.topics.topic("t"), "m")) ?? {};
+    const job = KEYS.indexOf(MOVED);
+    await commit(
+      "early",
+      deliveryId,
+      [...KEYS.keys()].filter((offset) => offset !== job),
+    );
+    await split(4);
+    const child = node.topics.topic("t~3");
+    const { mock } = t.mock.method(GroupsHandle.prototype, "takeOver", async () => {
+      throw new ProglogError("NOT_LEADER", "The child has not received the outcome yet");
+    });
+    if (when === "before") await saveCut();
+    await commit("output", deliveryId, [job]);
+    if (when === "after") await saveCut();
+    mock.restore();
+    await wait(5);
+    assert.equal(await receive(child, "n"), undefined);
+    await backUp(when === "before" ? undefined : [0]);
+
+    const restored = await restore();
+    await restored.wait(40);
+    const { offsets = [] } = (await receive(restored.node.topics.topic("t~3"), "n")) ?? {};
+    const hasOutput = restored.content.flat().some((record) => record.endsWith("=output"));
+    assert.deepEqual([hasOutput, offsets], when === "before" ? [false, [job]] : [true, []]);
+  });
 
 test("a server that has stopped at any step of a split gives each record once", async (t) => {
   const counts = new Set<number>();

@@ -56,7 +56,7 @@ import { isForeignSchedule, NOT_PRUNED, precedesPruning, prune } from "./prune-c
 import type { RecordSizes } from "./record-sizes.ts";
 import { endRestore, restoreBlock, restoreStatePiece } from "./restore-commands.ts";
 import type { RestoredOutcome, RestorePoint } from "./restore-point.ts";
-import { childOf, type SplitOutcome, split } from "./split-commands.ts";
+import { childOf, concernsCuts, type SplitOutcome, split } from "./split-commands.ts";
 import { type Lineage, splitOffsetOf } from "./splits.ts";
 import { type TombstoneRemoval, withErased, withRemoved } from "./tombstone-removal.ts";
 import { refusalOfIds, stageAnnotations } from "./transaction-effects.ts";
@@ -677,6 +677,8 @@ export class PartitionState {
     const own = state?.lanes.hasPassed ? this.ownJobs : undefined;
     if (own?.covers(from, state?.position) === false) state?.passed.reset();
     else state?.passed.skipped(own?.countForeign(from, state.position) ?? 0);
+    if (outcome.kind === "group-changed" && concernsCuts(change, data.transactions.lastUseUs > 0))
+      data.transactions.lastUseUs = clockUs;
     if (effects && outcome.kind === "job-changed" && outcome.isChanged) this.#jobChanged(effects);
     return outcome;
   }

@@ -4,6 +4,7 @@ import { assert } from "../../base/errors.ts";
 import { PARTITION_COUNT_MAX } from "../../base/partitions.ts";
 import { type Refusal, refuse } from "../definitions/errors.ts";
 import { PARTITIONED_BY_KEY } from "../definitions/settings.ts";
+import type { GroupCommand } from "../groups/commands.ts";
 import { KafkaProducerTable } from "../producers/kafka-producers.ts";
 import { ProducerTable } from "../producers/producers.ts";
 import { DecisionTable } from "../transactions/decisions.ts";
@@ -56,4 +57,10 @@ export function childOf(parent: PartitionData, partition: number): PartitionData
     staged: parent.staged.withoutHolds(),
     archived: unused.archived,
   };
+}
+
+/** Whether the command is a step of a handover that counts as a use by a transaction: see `groups/handover.ts`. */
+export function concernsCuts(change: GroupCommand, hasTransactions: boolean): boolean {
+  if (change.kind === "end-handover") return hasTransactions;
+  return change.kind === "take-over" && change.outcomes.some((one) => one.isTransactional);
 }
