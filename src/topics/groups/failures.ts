@@ -61,6 +61,12 @@ export function shortReason(reason: string, bytesMax: number): string {
 export class Reasons {
   /** Invariant: it is the sum over the open records, and no record in flight has a reason. */
   #length = 0;
+  readonly #otherLength: () => number;
+
+  /** @param otherLength returns the length of the reasons that are kept outside the open records, and share their budget */
+  constructor(otherLength: () => number) {
+    this.#otherLength = otherLength;
+  }
 
   /** @param context is undefined below feature level 14, where only a dead letter has a reason */
   store(
@@ -72,7 +78,7 @@ export class Reasons {
     this.clear(record);
     if (context === undefined) record.reason = isDeadLetter ? reason : "";
     else {
-      const used = this.#length * context.groupCount;
+      const used = (this.#length + this.#otherLength()) * context.groupCount;
       if (used >= SHORT_REASONS_LENGTH_MAX && !isDeadLetter) return;
       const text = used < REASONS_LENGTH_MAX ? reason : shortReason(reason, SHORT_REASON_BYTES_MAX);
       record.reason = printFailure({ reason: text, failTimeUs: context.timeUs, member });

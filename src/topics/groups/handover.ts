@@ -92,8 +92,10 @@ export class Handover {
   isMarked = false;
   /** By rising offset. Invariant: after each command, they are in flight. */
   readonly running = new Map<number, RunningJob>();
-  /** Only the parent has any. */
+  /** Only the parent has any. {@link note} adds them. */
   readonly ended = new Map<number, NotedOutcome>();
+  /** The characters of their reasons. */
+  reasonsLength = 0;
 
   constructor(lastDeliveryId: number, startMs: number) {
     this.lastDeliveryId = lastDeliveryId;
@@ -126,6 +128,12 @@ export class Handover {
     if (job !== undefined) this.running.set(offset, { ...job, ...change });
   }
 
+  note(outcome: NotedOutcome): void {
+    this.running.delete(outcome.offset);
+    this.ended.set(outcome.offset, outcome);
+    this.reasonsLength += outcome.reason.length;
+  }
+
   /** Finds a foreign job that runs in this partition, by its offset or that of its original. */
   findForeign(offset: number): ForeignJob | undefined {
     if (this.isFrozen) return undefined;
@@ -144,7 +152,7 @@ export class Handover {
     const { lastDeliveryId, startMs, running, ended, ...flags } = decodeWith(HANDOVER, bytes);
     const handover = Object.assign(new Handover(lastDeliveryId, startMs), flags);
     for (const job of running) if (isInFlight(job)) handover.running.set(job.offset, job);
-    for (const outcome of ended) handover.ended.set(outcome.offset, outcome);
+    for (const outcome of ended) handover.note(outcome);
     return handover.running.size + handover.ended.size > 0 ? handover : undefined;
   }
 }

@@ -6,6 +6,7 @@ import {
   OUTCOME_DONE,
   OUTCOME_FAILED,
 } from "../../../src/topics/groups/commands.ts";
+import { SHORT_REASONS_LENGTH_MAX } from "../../../src/topics/groups/failures.ts";
 import { outcomesOf } from "../../../src/topics/groups/handover.ts";
 import {
   decodeEntry,
@@ -126,3 +127,29 @@ for (const event of ["nothing", "a seek", "a trim"]) {
     );
   });
 }
+
+test("the outcomes that a parent keeps for its children share the budget of its reasons", () => {
+  const count = 6_000;
+  const extent = { settings: {}, startOffset: 0, nextOffset: count, lastAppendTimeUs: 1 };
+  const parent = new Partition(new PartitionState(extent));
+  const settings = { openMax: count };
+  parent.change({ kind: "create-group", group, topicsBefore: 0, offset: 0, settings });
+  const offsets = Array.from({ length: count }, (_, offset) => offset);
+  const picks = offsets.map((offset) => ({ lane: offset + 1, run: [offset], next: -1 }));
+  const recipients = [{ member: "m", sequence: 0, picks }];
+  parent.change({ kind: "deliver", group, revision: parent.group.revision, to: count, recipients });
+  parent.apply({ kind: "split", partition: 0, count: 2 });
+  const running = offsets.map((offset) => ({ ...FOREIGN, offset }));
+  parent.apply({ kind: "prune", ...NO_PRUNING, offsets, running });
+
+  const failure = { deliveryId: 1, outcome: OUTCOME_FAILED, delayMs: 0, reason: "x".repeat(1_000) };
+  for (let from = 0; from < count; from += 2_000) {
+    const settlements = [{ ...failure, offsets: offsets.slice(from, from + 2_000) }];
+    const call = { group, member: "m", isReceive: false, sequence: 0, settlements };
+    parent.change({ kind: "settle", ...call });
+  }
+  const outcomes = outcomesOf(parent.group.handover, offsets, 0);
+  assert.equal(outcomes.filter(({ attempts }) => attempts === 1).length, count);
+  const length = outcomes.reduce((sum, { reason }) => sum + reason.length, 0);
+  assert.ok(length <= SHORT_REASONS_LENGTH_MAX, `${length}`);
+});

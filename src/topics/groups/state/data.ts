@@ -85,7 +85,7 @@ export class GroupData {
   readonly suspects = new Suspects();
   readonly cancelRequests = new CancelRequests();
   readonly timers = new RetryTimers();
-  readonly reasons = new Reasons();
+  readonly reasons = new Reasons(() => this.handover?.reasonsLength ?? 0);
   /** It is not replicated, so no command may depend on it. */
   readonly passed = new PassedTally(this.lanes);
   /** It is created on first use. */

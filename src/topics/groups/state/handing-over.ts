@@ -43,8 +43,7 @@ export function noteOutcomes(data: GroupData): void {
     const openEnd = record?.status === DEAD_LETTER ? "dead-letter" : "waiting";
     const end = isCanceled ? "canceled" : record === undefined ? "done" : openEnd;
     const { attempts = 0, isPostponed = false, reason = "", readyMs = 0 } = record ?? {};
-    handover.running.delete(offset);
-    handover.ended.set(offset, {
+    handover.note({
       offset,
       end,
       attempts,
