@@ -1,6 +1,7 @@
 import type { ProglogError } from "../../base/errors.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { WaitingReader } from "../records/reads.ts";
+import { isSplitting } from "../replica/split-gate.ts";
 import { planPacking } from "./dead-letter-planner.ts";
 import type { Isolation } from "./isolation.ts";
 import type { LedGroups } from "./led-groups.ts";
@@ -116,9 +117,9 @@ export class Readiness implements WaitingReader {
     if (this.#listeners.size > 0) queueMicrotask(() => this.#check());
   }
 
-  /** Reports that the topic was closed. */
+  /** Reports that the topic was closed, or that a split has interrupted the wait. */
   fail(error: ProglogError): void {
-    this.#closed = error;
+    if (!isSplitting(error)) this.#closed = error;
     this.wakeAll();
   }
 

@@ -303,3 +303,16 @@ test("a trim after a split counts each lost job once, and no job counts as done"
     },
     1,
   ));
+
+test("a worker that waits during a split gets the later jobs of the parent", () =>
+  simulated(1, 1, async (world) => {
+    const queue = await Queue.create(world);
+    await queue.split(2);
+    const waiting = queue.receive("m", { wait: { seconds: 5n } });
+    await world.sleep(1_000);
+    await queue.split(4);
+    await waiting;
+    await queue.append(keysIn(1, 4).slice(0, 1));
+    const found = await queue.groups.findReadyPartitions({ ...NAMES, wait: { seconds: 3n } });
+    assert.deepEqual([found.readyPartitions, found.unavailablePartitions], [[1], []]);
+  }));
