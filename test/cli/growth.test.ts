@@ -42,7 +42,7 @@ test("a split is shown until it has finished", async (t) => {
   assert.match(await run(`${add} 8 --no-wait`), /Added 6 partitions/);
   assert.match(
     await run("topic get jobs"),
-    /^disk bytes +up to .*^split +waiting for \d+ of the jobs/ms,
+    /^disk bytes +up to .*^split +waiting for 1 of the jobs/ms,
   );
   await eventually(
     "the jobs are divided",

@@ -319,7 +319,7 @@ export class CleanerWorkers {
       throw new ProglogError("DRAINING", "Compaction stopped: the replica is receiving a snapshot");
     throw new ProglogError(
       "DISK_FULL",
-      "Compaction or compression is postponed: a checkpoint could not be written",
+      "The rewriting of segments is postponed: a checkpoint could not be written",
     );
   }
 
@@ -335,7 +335,7 @@ export class CleanerWorkers {
     if (space === undefined || space.freeBytes >= neededBytes) return;
     throw new ProglogError(
       "DISK_FULL",
-      `Compaction or compression is postponed: the disk has ${space.freeBytes} bytes free, but ${neededBytes} are needed for the new files and a margin for appends`,
+      `The rewriting of segments is postponed: the disk has ${space.freeBytes} bytes free, but ${neededBytes} are needed for the new files and a margin for appends`,
     );
   }
 }

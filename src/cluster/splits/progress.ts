@@ -14,8 +14,11 @@ import type { LocalReplica } from "../replicas/reconciler.ts";
 export function splitWorkOf({ divider, state }: PartitionMachine) {
   const isPruning = state.lineage?.isPruned === false;
   let awaitedCount = state.splitTransactions.unfinishedCount;
-  for (const { state: group } of state.groups.all())
-    if (group.handover) awaitedCount += group.handover.running.size + group.handover.ended.size;
+  for (const { state: group } of state.groups.all()) {
+    const { handover } = group;
+    // A child's frozen jobs count in the parent, which keeps them until every child has their outcomes.
+    if (handover?.isFrozen === false) awaitedCount += handover.running.size + handover.ended.size;
+  }
   const pendingBytes = divider.remainingBytes;
   const isDone =
     !isPruning && awaitedCount === 0 && !state.groups.hasHandover && pendingBytes === 0;
