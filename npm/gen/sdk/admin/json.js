@@ -272,6 +272,7 @@ function decodeProgress(status) {
         deadLetters: count("asideRecords"),
         overtakenRecords: count("overtakenRecords"),
         activeMembers: count("activeMembers"),
+        ...(field("dividing") === true && { isDividing: true }),
         isSeeking: field("moving") === true,
         isFailed: field("failed") === true,
         reachedLimit: limit === UNSPECIFIED ? undefined : `${LIMITS[limit] ?? limit}`,

@@ -174,6 +174,8 @@ export interface GroupPartition {
     readonly hasOtherSettings: boolean;
 }
 export interface GroupProgress {
+    /** Set after a split, while the lag is an estimate and the other counts may be too high. */
+    readonly isDividing?: true;
     /**
      * The number of records that the group still has to process, without dead letters and records that are not due. It is a
      * lower bound while `blockedRecords` is undefined.
