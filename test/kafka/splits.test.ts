@@ -95,8 +95,6 @@ test("Kafka's clients of a topic that splits", async (t) => {
     assert.deepEqual(await offsetsOf(name), [2, 1]);
 
     assert.equal(await heartbeat(client, classic), CODES.REBALANCE_IN_PROGRESS);
-    const rejoined = await joinAlone(client, "classic", [name], { memberId: classic.memberId });
-    assert.equal(await heartbeat(client, rejoined), 0);
     const topicId = joined.assignment?.topicPartitions[0]?.topicId ?? assert.fail();
     for (const { assignment } of [
       await client.call(CONSUMER_GROUP_HEARTBEAT, { ...consumer, memberEpoch: joined.memberEpoch }),

@@ -1,7 +1,6 @@
 import type { Abortable } from "../../../base/abortable.ts";
 import { bytesEqual } from "../../../base/bytes.ts";
 import type { ProglogError } from "../../../base/errors.ts";
-import { hasSplit } from "../../../base/generations.ts";
 import type { KafkaTopic } from "../../../cluster/kafka/kafka-cluster.ts";
 import {
   checkName,
@@ -15,6 +14,7 @@ import { Group, type GroupHost, type MemberClient, type MemberName } from "./gro
 import { HEADER_KEY } from "./group-record.ts";
 import type { Requester } from "./requester.ts";
 import { checkMemberCount, type Size, sizeOfAssignments, sizeOfMember } from "./room.ts";
+import { SplitWatch } from "./split-watch.ts";
 import { CLASSIC_HEADER, CLASSIC_MEMBER, decoded, encoded } from "./stored-forms.ts";
 import { isSameList, type Protocol, topicsOf } from "./subscription.ts";
 
@@ -114,14 +114,12 @@ export class ClassicGroup extends Group<Member> {
   #delayEndMs: number | undefined;
   /** IDs that were given out with MEMBER_ID_REQUIRED, and not used yet. */
   readonly #reserved = new Map<string, { readonly owner: string; readonly expireMs: number }>();
-  readonly #findTopic: (name: string) => KafkaTopic | undefined;
-  /** The {@link #lastSplitId} when the generation began, or when this coordinator loaded the group. */
-  #assignedSplitId = 0;
+  readonly #splits: SplitWatch;
 
   /** Continues from the host's record. As in Kafka, each session restarts with the coordinator's term. */
   constructor(host: GroupHost, findTopic: (name: string) => KafkaTopic | undefined) {
     super(host);
-    this.#findTopic = findTopic;
+    this.#splits = new SplitWatch(findTopic);
     const stored = host.record.parts.get(HEADER_KEY);
     if (stored === undefined) return;
     const header = decoded(CLASSIC_HEADER, stored);
@@ -143,7 +141,6 @@ export class ClassicGroup extends Group<Member> {
     const leader = this.members.get(this.#leaderId) ?? this.members.values().next().value;
     host.account.charge(HEADER_KEY, leader?.owner ?? "", sizeOfAssignments(assignedBytes));
     this.#state = "Stable";
-    this.#assignedSplitId = this.#lastSplitId();
     if (!header.isStable) this.#rebalance();
   }
 
@@ -245,19 +242,9 @@ export class ClassicGroup extends Group<Member> {
 
   heartbeat(request: GenerationRequest, requester: Requester): void {
     this.#current(request, requester);
-    // The children have the backlog of their keys, and librdkafka would assign them only after minutes.
-    if (this.#state === "Stable" && this.#lastSplitId() > this.#assignedSplitId) this.#rebalance();
+    if (this.#state === "Stable" && this.#splits.needsRebalance(this.topics(), this.members))
+      this.#rebalance();
     if (this.#state === "PreparingRebalance") throw rebalancing();
-  }
-
-  /** The ID that the last split of one of the group's topics has given it; 0 if none has split. IDs rise. */
-  #lastSplitId(): number {
-    let last = 0;
-    for (const name of this.topics()) {
-      const generations = this.#findTopic(name)?.generations;
-      if (hasSplit(generations)) last = Math.max(last, generations?.at(-1)?.id ?? 0);
-    }
-    return last;
   }
 
   /** Members commit while a rebalance is prepared, before they give up their partitions. */
@@ -442,7 +429,6 @@ export class ClassicGroup extends Group<Member> {
     if (!joined.some(({ memberId }) => memberId === this.#leaderId))
       this.#leaderId = first.memberId;
     this.#generation += 1;
-    this.#assignedSplitId = this.#lastSplitId();
     this.#protocolName = this.#vote();
     this.#beginPhase("CompletingRebalance");
     for (const member of joined) {
