@@ -238,7 +238,16 @@ export class KafkaProducerTable {
       };
     });
     const packed = this.#packed?.list() ?? [];
+    const knownIds = new Set(unpacked.map(({ producerId }) => producerId));
+    // The child of a split has the open transactions of its parent, but not the producers.
+    const inherited = [...transactions.open()].flatMap(({ beginUs, producer, records }) => {
+      if (!producer || knownIds.has(producer.producerId) || records.rangeCount === 0) return [];
+      const position = { epoch: producer.epoch, lastSequence: -1, appendTimeUs: beginUs };
+      const { producerId } = producer;
+      return { producerId, ...position, isTransactional: true, openOffset: records.nextFrom(0) };
+    });
     return [
+      ...inherited,
       ...packed.map((one) => ({ ...one, isTransactional: true, openOffset: undefined })),
       ...unpacked,
     ];
