@@ -47,7 +47,10 @@ export class StateMemory {
       new StateBudget(name, options, ({ machine }) => bytesOf(machine.state));
     const offsets = budget(
       "kafka_offsets",
-      (state) => state.kafkaOffsets.memoryBytes + state.transactions.offsetMemoryBytes,
+      ({ kafkaOffsets, splitTransactions, transactions }) =>
+        kafkaOffsets.memoryBytes +
+        transactions.offsetMemoryBytes +
+        splitTransactions.offsetMemoryBytes,
     );
     this.#options = options;
     this.#coordinator = createCoordinatorMemory(options.settings);

@@ -53,7 +53,8 @@ export class TransactionAdmission {
   constructor(options: BudgetOptions, offsets: StateBudget) {
     this.#options = options;
     this.budget = new StateBudget("transactions", options, (replica) => {
-      let bytes = tableOf(replica).memoryBytes;
+      let bytes =
+        tableOf(replica).memoryBytes + replica.machine.state.splitTransactions.memoryBytes;
       for (const more of this.#opening.get(replica.checkpointer)?.values() ?? []) bytes += more;
       return bytes;
     });

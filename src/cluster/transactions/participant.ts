@@ -14,6 +14,7 @@ import type { TransactionPart } from "./cluster-transactions.ts";
 import type { Claim, RequestOf, ResponseOf } from "./messages.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
 import { propose } from "./propose.ts";
+import { checkAllSplit, mayReadStaleReplica } from "./stale-replicas.ts";
 
 /** Adds records and offsets to transactions, in the partitions that this server leads. */
 export class Participant {
@@ -50,6 +51,9 @@ export class Participant {
     if (stateMemory.admitOffset(topic, pending.group, pending.metadata) !== undefined)
       return "full";
     const stage = async (enlistment: Enlistment) => {
+      topic.handle.splitGate.check();
+      if (mayReadStaleReplica(this.#node, topic, pending.group))
+        await checkAllSplit(this.#node, topic);
       if (!stateMemory.transactions.admitOffset(topic, enlistment, pending))
         return { verdict: "full" } as const;
       return await propose(

@@ -13,6 +13,7 @@ import {
   type IdOutcome,
   initProducer,
 } from "../transactions/kafka-rules.ts";
+import { FETCHED_US_MAX } from "../transactions/split-transactions.ts";
 import { type PartitionData, removableEndOf } from "./partition-data.ts";
 import { splitOffsetOf } from "./splits.ts";
 import { endEffects, hold, refusalOfSettlement } from "./transaction-effects.ts";
@@ -102,9 +103,8 @@ function stageOffset(
   if (refusal !== undefined) return refusal;
   const verdict = data.kafkaOffsets.judge({ ...offset, committed: offset });
   if (verdict !== undefined) return { kind: "kafka-offset", verdict };
-  const isBeforeSplit =
-    (data.kafkaOffsets.get(offset.group)?.offset ?? data.startOffset) < splitOffsetOf(data.lineage);
-  if (isBeforeSplit && data.splitTransactions.mustRewind(offset.group, enlistment.key, clockUs))
+  const mayHaveForeign = mayHaveFetchedForeign(data, offset.group, clockUs);
+  if (mayHaveForeign && data.splitTransactions.mustRewind(offset.group, enlistment.key))
     return refuse("PARTITION_REQUIRED", {});
   return (
     data.transactions.stage(enlistment, offset, clockUs) ?? {
@@ -112,6 +112,20 @@ function stageOffset(
       verdict: "done",
     }
   );
+}
+
+/** Whether a Kafka group may still have records that it has fetched from this parent before the split. */
+export function mayHaveFetchedForeign(
+  data: Readonly<
+    Pick<PartitionData, "kafkaOffsets" | "lineage" | "splitTransactions" | "startOffset">
+  >,
+  group: string,
+  clockUs: number,
+): boolean {
+  const { splitUs } = data.splitTransactions;
+  if (splitUs === 0) return false;
+  const { offset = data.startOffset, commitTimeUs = clockUs } = data.kafkaOffsets.get(group) ?? {};
+  return offset < splitOffsetOf(data.lineage) && commitTimeUs - splitUs <= FETCHED_US_MAX;
 }
 
 function eraseAborted(data: PartitionData, endOffset: number): TransactionOutcome {

@@ -4,8 +4,11 @@ import { KAFKA_GROUPS_MAX } from "../groups/kafka-offsets.ts";
 import { TRANSACTION_KEY, type TransactionKey } from "./commands.ts";
 import { textOf } from "./table.ts";
 
-/** For this long after a split, a Kafka consumer may still have records that it has fetched before. It decides outcomes. */
+/** A Kafka group that commits this long after a split no longer has records that it has fetched before. It decides outcomes. */
 export const FETCHED_US_MAX = 3_600_000_000;
+
+/** The memory of a transaction, and of a group beside its name. */
+const ENTRY_BYTES = 192;
 
 const SHARED = struct({
   key: TRANSACTION_KEY,
@@ -37,6 +40,22 @@ export class SplitTransactions {
 
   get isUnused(): boolean {
     return this.#shared.size === 0 && this.#splitUs === 0;
+  }
+
+  /** When the partition was last split; 0 in a child that has not been. */
+  get splitUs(): number {
+    return this.#splitUs;
+  }
+
+  get memoryBytes(): number {
+    return ENTRY_BYTES * this.#shared.size;
+  }
+
+  /** The memory that consumers cause. */
+  get offsetMemoryBytes(): number {
+    let bytes = 0;
+    for (const group of this.#refused.keys()) bytes += ENTRY_BYTES + 2 * group.length;
+    return bytes;
   }
 
   /** The transactions whose outcome a child may lack. */
@@ -72,18 +91,15 @@ export class SplitTransactions {
   }
 
   /**
-   * Whether a transaction must not commit the offset of a Kafka group that has not passed the split. Its consumer may have
-   * fetched foreign records before, which the children deliver again. After one abort, it reads from its committed offset.
+   * Whether a transaction must not commit the offset of a Kafka group that may have fetched foreign records, which the
+   * children deliver again. After one abort, it reads from its committed offset. A forgotten group aborts once more.
    */
-  mustRewind(group: string, { number }: TransactionKey, clockUs: number): boolean {
-    if (this.#splitUs === 0 || clockUs - this.#splitUs > FETCHED_US_MAX) {
-      this.#splitUs = 0;
-      this.#refused.clear();
-      return false;
-    }
-    if (!this.#refused.has(group) && this.#refused.size < KAFKA_GROUPS_MAX)
-      this.#refused.set(group, number);
-    return (this.#refused.get(group) ?? number) === number;
+  mustRewind(group: string, { number }: TransactionKey): boolean {
+    const refused = this.#refused.get(group) ?? number;
+    this.#refused.set(group, refused);
+    const [oldest = group] = this.#refused.keys();
+    if (this.#refused.size > KAFKA_GROUPS_MAX) this.#refused.delete(oldest);
+    return refused === number;
   }
 
   /** Bytes: see {@link TABLE}. */
