@@ -109,11 +109,13 @@ export async function simulated(
   replicationFactor: number,
   play: (world: PartitionedClients) => Promise<void>,
   serverCount = 3,
+  hasZones = false,
 ) {
   await import("../../../npm/gen/sdk/groups/group.js" as string);
   const failures: string[] = [];
   const cluster = new Cluster({
     serverCount,
+    hasZones,
     hasSmallCache: false,
     random: makeRandom(seed),
     core: await seededCore(seed),

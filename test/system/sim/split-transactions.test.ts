@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ProglogError } from "../../../src/base/errors.ts";
 import { partitionOfId, partitionOfKey } from "../../../src/base/partitions.ts";
 import type { Transactions } from "../../../src/cluster/transactions/transactions.ts";
 import { Partitioning } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
@@ -152,3 +153,111 @@ test("a job from before a split is settled by one commit, and is not delivered a
     },
     1,
   ));
+
+const WAITING = { timeoutMs: 70_000 };
+
+/** Runs `step` once, when a coordinator has the next response of this kind. */
+function after({ cluster }: PartitionedClients, wanted: string, step: () => Promise<unknown>) {
+  let isDue = true;
+  for (const machine of cluster.machines) {
+    const { calls } = (cluster.nodeOf(machine) ?? assert.fail()).cluster
+      .transactions as Transactions;
+    const call = calls.call.bind(calls);
+    calls.call = async (partitionId, kind, ...rest) => {
+      const response = await call(partitionId, kind, ...rest);
+      if (kind === wanted && isDue) {
+        isDue = false;
+        await step();
+      }
+      return response;
+    };
+  }
+}
+
+test("the delay and the ID of a record that is open at a split take effect in its heir, if it commits", () =>
+  simulated(
+    5,
+    1,
+    async (world) => {
+      const { rpc } = world;
+      for (const isCommitted of [true, false]) {
+        const topic = `staged-${isCommitted}`;
+        const [names, key] = [{ topic, group: "g" }, keyIn(1, 2)];
+        await rpc.topics.createTopic({ topic });
+        await rpc.groups.createGroup(names);
+        const due = { case: "delay", value: { seconds: 20n } } as const;
+        const recordOptions = [{ index: 0, id: "once", due }];
+        const append = (value: string) => ({
+          topic,
+          records: recordsOf(value, key),
+          recordOptions,
+        });
+        const guard = { topic: "events~0", keys: [bytes(STAYS)] };
+        const read = await rpc.log.getLatest(guard);
+        after(world, "appendReporting", async () => {
+          await split(world, topic, 2);
+          await world.sleep(1_000);
+          if (!isCommitted) await world.produce([STAYS]);
+        });
+        const conditions = [{ ...guard, topicId: read.topicId, unchangedSince: read.readOffset }];
+        const commit = rpc.transactions.commit({
+          id: topic,
+          appends: [append("open")],
+          conditions,
+        });
+        await (isCommitted ? commit : failsWith(commit, "KEY_CHANGED"));
+        assert.equal((await rpc.topics.getTopic({ topic })).topic?.settings?.partitions, 2);
+        await world.sleep(1_000);
+        await rpc.log.produce(append("again"));
+        const received: string[] = [];
+        const receive = async (seconds: bigint) => {
+          const { records } = await rpc.groups.receive(
+            { ...names, member: "m", wait: { seconds } },
+            WAITING,
+          );
+          for (const { record } of records)
+            received.push(`${Buffer.from(record?.record?.value ?? [])}`);
+        };
+        await receive(5n);
+        assert.equal(received.length, 0);
+        for (const seconds of [20n, 5n]) await receive(seconds);
+        assert.deepEqual(received, [isCommitted ? "open" : "again"]);
+        assert.deepEqual(await valuesOf(world, key, topic), received);
+      }
+    },
+    1,
+  ));
+
+test("a job that is held for a delegate at a split ends with its transaction", () =>
+  simulated(6, 1, async (world) => {
+    const { rpc } = world;
+    await rpc.topics.createTopic({ topic: "out", settings: { replicationFactor: 3 } });
+    for (const isCommitted of [true, false]) {
+      const topic = `held-${isCommitted}`;
+      const [names, key] = [{ topic, group: "g" }, keyIn(1, 2)];
+      await rpc.topics.createTopic({ topic, settings: { replicationFactor: 1 } });
+      await rpc.groups.createGroup({ ...names, settings: { lease: { seconds: 3n } } });
+      await rpc.log.produce({ topic, records: recordsOf("first", key) });
+      const receive = () =>
+        rpc.groups.receive({ ...names, member: "m", wait: { seconds: 50n } }, WAITING);
+      const { deliveryId, topicId } = await receive();
+      const refuse = async () => {
+        after(world, "hold", refuse);
+        throw new ProglogError("FIELD_INVALID", "The test refuses every attempt");
+      };
+      after(world, "hold", async () => {
+        await split(world, topic, 2);
+        await rpc.log.produce({ topic, records: recordsOf("second", key) });
+        if (!isCommitted) await refuse();
+      });
+      const commit = rpc.transactions.commit({
+        id: topic,
+        appends: [{ topic: "out", records: recordsOf(topic, key) }],
+        settlement: { ...names, topicId, deliveries: [{ deliveryId, offsets: [0n] }] },
+      });
+      await (isCommitted ? commit : failsWith(commit, "FIELD_INVALID"));
+      const value = (await receive()).records[0]?.record?.record?.value ?? [];
+      assert.equal(`${Buffer.from(value)}`, isCommitted ? "second" : "first");
+      assert.deepEqual(await valuesOf(world, key, "out"), ["held-true"]);
+    }
+  }));
