@@ -243,6 +243,74 @@ test("a replica that has cleaned stays clean after a power cut, and after a repa
     release();
   }));
 
+test("a replica that is behind a split is not repaired with the gaps of its peers", (t) =>
+  simulated(8, 3, async (world) => {
+    const { cluster } = world;
+    // A gap where no compaction can have left one would make the replica catch up in any case.
+    const settings = { compaction: true, compactionMaxLag: { seconds: 1n } };
+    const chat = await createChat(world, { ...settings, conflictWindowRecords: 1 });
+    const late = chat.replicas().find(({ raft }) => !raft.isLeaderReady) ?? assert.fail();
+    const server =
+      cluster.machines.find((one) => cluster.nodeOf(one)?.work.replicas.list().includes(late)) ??
+      assert.fail();
+    await world.until(() => late.machine.state.gapEnd >= KEYS.length - 1);
+    await world.sleep(1_000);
+    await late.checkpointer.checkpoint();
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const isUnsplit = () => chat.replicas().every(({ machine }) => !machine.state.lineage);
+    const { mock } = t.mock.method(late.machine, "isReadyFor", isUnsplit);
+    t.mock.method(late.machine, "whenReadyFor", () => promise, { times: 1 });
+    await chat.split();
+    const divided = () => chat.replicas().filter(({ machine }) => machine.savedDividedCount > 0);
+    await world.until(() => divided().length === 2 * COUNT);
+    assert.equal(late.machine.state.lineage, undefined);
+
+    const secret = secretOf(keyIn(1));
+    const [path, bytes] =
+      [...server.disk.dump()].find(
+        ([path, bytes]) => path.startsWith("topics/") && Buffer.from(bytes).includes(secret),
+      ) ?? assert.fail();
+    const file = await server.disk.open(path, { mode: "write" });
+    await file.write([Buffer.from("damage")], toPosition(Buffer.from(bytes).indexOf(secret)));
+    await file.close();
+    const repairing = late.machine.repair(KEYS.indexOf(keyIn(1)));
+    await world.sleep(2_000);
+    mock.restore();
+    resolve();
+    await repairing;
+    await chat.whenDivided();
+    for (const key of KEYS) {
+      const paths = filesWith(world, secretOf(key)).filter((one) => one.includes("topics/"));
+      assert.equal(paths.length, 3, key);
+    }
+  }));
+
+test("an erasure covers a new replica that has copied foreign records", (t) =>
+  simulated(9, 1, async (world) => {
+    const { cluster } = world;
+    const release = holdCleaning(t);
+    const chat = await createChat(world, { replicationFactor: 1 });
+    await chat.split();
+    const nodes = cluster.machines.map((one) => cluster.nodeOf(one)?.work ?? assert.fail());
+    const has = (node: (typeof nodes)[number]) =>
+      node.replicas.list().some(({ entry }) => entry.name === "chat~1");
+    await world.until(() => nodes.some(has));
+    const [source, target] = [nodes.find(has), nodes.find((one) => !has(one))];
+    await world.rpc.cluster.moveReplica({
+      topic: "chat~1",
+      sourceServerId: source?.server.nodeId ?? "",
+      targetServerId: target?.server.nodeId ?? "",
+    });
+    await world.until(() => nodes.every((one) => has(one) === (one === target)));
+    const key = keyIn(2);
+    const servers = filesWith(world, secretOf(key)).map((path) => path.split(":")[0]);
+    assert.equal(new Set(servers).size, 2);
+    release();
+    await chat.delete(key, true);
+    assert.deepEqual(filesWith(world, secretOf(key)), []);
+    assert.deepEqual(await chat.readKeys(), KEYS);
+  }));
+
 test("a split is cleaned with less free space than the topic takes, also if it is compressed", (t) =>
   simulated(
     7,
