@@ -1,4 +1,4 @@
-// @tiers ci
+// @tiers ci release
 // @runtimes bun
 
 import assert from "node:assert/strict";

@@ -1,3 +1,5 @@
+// @tiers ci release
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fromBinary } from "@bufbuild/protobuf";
