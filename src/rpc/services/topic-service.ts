@@ -23,7 +23,7 @@ import {
   UPDATE_TOPIC,
 } from "../../service/topics.ts";
 import type { DeduplicationStatus } from "../../topics/records/appends.ts";
-import { type Lineage, splitOffsetOf } from "../../topics/state/splits.ts";
+import type { Lineage } from "../../topics/state/splits.ts";
 import type { TopicInfo } from "../../topics/topics.ts";
 import {
   pageOf,
@@ -104,10 +104,7 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
               ...(leader !== undefined && { leader }),
               ...(deduplication && { deduplication: toDeduplicationMessage(deduplication) }),
               ...(keyErasure && { keyErasure: toKeyErasureMessage(keyErasure) }),
-              ...(lineage &&
-                firstOffset < splitOffsetOf(lineage) && {
-                  dividedOffsets: toDividedMessage(lineage),
-                }),
+              ...(lineage && toDividedField(lineage, firstOffset)),
               ...(split && { split: toSplitMessage(split) }),
               ...(compaction !== undefined && {
                 compaction: {
@@ -244,18 +241,17 @@ function toSplitMessage({ awaitedCount, isPruning, replicas }: SplitStatus) {
   };
 }
 
-function toDividedMessage(lineage: Lineage) {
-  const { partition, splits } = lineage;
+function toDividedField({ partition, splits }: Lineage, firstOffset: number) {
+  const endOffset = splits.at(-1)?.offset ?? 0;
+  if (firstOffset >= endOffset) return undefined;
   const birth = splits.find(
     ({ countBefore, count }) => partition >= countBefore && partition < count,
   );
-  return {
-    endOffset: BigInt(splitOffsetOf(lineage)),
-    ...(birth && {
-      parent: partition % birth.countBefore,
-      inheritedEndOffset: BigInt(birth.offset),
-    }),
+  const inherited = birth && {
+    parent: partition % birth.countBefore,
+    inheritedEndOffset: BigInt(birth.offset),
   };
+  return { dividedOffsets: { endOffset: BigInt(endOffset), ...inherited } };
 }
 
 function toSummaryMessage({ count, heldBackRecords, oldestAgeMs }: TransactionSummary) {
