@@ -30,8 +30,8 @@ const STATUS_COLUMNS = ["LAG", "BLOCKED", "IN FLIGHT", "WAITING", "DEAD LETTERS"
 type Progress = Pick<Group, "status"> & { readonly incomplete?: boolean };
 
 /** Qualifies a count of jobs. An unknown partition adds none, and the partitions of a split may count the same ones. */
-function countPrefix({ status, incomplete }: Progress): string {
-  if (status?.dividing) return incomplete ? "about " : "up to ";
+function countPrefix({ status, incomplete }: Progress, count: number | bigint | undefined): string {
+  if (status?.dividing && count) return incomplete ? "about " : "up to ";
   return incomplete ? AT_LEAST : "";
 }
 
@@ -43,7 +43,7 @@ function lagPrefix({ status, incomplete }: Progress): string {
 }
 
 export function printCount(group: Progress, count: number | bigint | undefined): Cell {
-  return bounded(countPrefix(group), count);
+  return bounded(countPrefix(group, count), count);
 }
 
 function bounded(prefix: string, count: number | bigint | undefined): Cell {
@@ -108,8 +108,8 @@ function describeStatus(group: Group, status: GroupStatus): (readonly [string, C
   const appended = oldestUs === undefined ? [] : [`appended ${printTime(Number(oldestUs))}`];
   const hasOffsets = group.partitions.length === 0;
   const oldest = [...(hasOffsets ? [`offset ${status.oldestOpenOffset}`] : []), ...appended];
-  const bound = countPrefix(group);
-  const count = (records: number | bigint) => `${bound}${countRecords(records)}`;
+  const count = (records: number | bigint) => countPrefix(group, records) + countRecords(records);
+  const members = countPrefix(group, activeMembers) + plural(activeMembers, "member");
   const blocked =
     blockedRecords === undefined ? "unknown" : `${countRecords(blockedRecords)} of the lag`;
   return [
@@ -120,13 +120,13 @@ function describeStatus(group: Group, status: GroupStatus): (readonly [string, C
     ["blocked", blocked],
     ["delayed", delayed === undefined ? "unknown" : `${count(delayed)} not due yet`],
     ["oldest open", oldest.join(", ") || (group.incomplete ? "unknown" : "none")],
-    ["in flight", `${count(status.inFlightRecords)} of ${bound}${plural(activeMembers, "member")}`],
+    ["in flight", `${count(status.inFlightRecords)} of ${members}`],
     ["waiting", count(status.waitingRecords)],
     ["dead letters", count(status.asideRecords)],
     ...(discarded > 0n
       ? [["discarded", `${count(discarded)} of the dead letters, for lack of memory`] as const]
       : []),
-    ["blocked keys", bound === "" ? status.keysBehind : `${bound}${status.keysBehind}`],
+    ["blocked keys", printCount(group, status.keysBehind)],
     ["lost to retention", lost > 0n ? `${AT_LEAST}${countRecords(lost)}` : count(lost)],
     ...describeActivity(group),
     ["held up by", printHoldUp(group)],
