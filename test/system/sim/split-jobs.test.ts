@@ -1,3 +1,5 @@
+// @tiers ci
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { partitionOfKey } from "../../../src/base/partitions.ts";

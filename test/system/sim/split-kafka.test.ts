@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes bun
 
 import assert from "node:assert/strict";
