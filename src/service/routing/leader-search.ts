@@ -208,7 +208,8 @@ export class LeaderSearch {
 
   /** Waits for a change, but not for long: the same attempt may succeed later although no change is seen. */
   async #pause(cause: unknown): Promise<void> {
-    await this.#wait(this.#backoff.nextDelayMs(), cause);
+    // A change is often followed by one that is not seen here, such as a new leader becoming ready.
+    if (await this.#wait(this.#backoff.nextDelayMs(), cause)) this.#backoff.reset();
   }
 
   /**
