@@ -1,14 +1,14 @@
 /**
  * What a split costs three servers while keyed appends continue. Linux only.
  *
- *   node bench/split.ts [--topic-mb 100,5000] [--partitions 2,8]
+ *   node bench/split.ts [--splits 100:2,100:8,5000:2]
  *
- * Each row has a new cluster with default settings, and one partition of 1 KB records that do not compress. The TypeScript library
+ * A split is given as megabytes and partitions. Each has a new cluster with default settings, and one partition of 1 KB records that do not compress. The TypeScript library
  * then appends single records to 32 keys, each after the previous one of its key. The pause is the longest of these calls from
  * the request until no partition reports the split any more, which includes the cleaner. `beforeMs` is the longest in the five
  * seconds before. The bytes are `write_bytes` of /proc/PID/io, and include the appends. At the end, each key must end with its last record.
  *
- * Prints JSON lines. The disk needs six times `--topic-mb`.
+ * Prints JSON lines. The disk needs six times the largest size.
  */
 import { randomBytes } from "node:crypto";
 import { rmSync } from "node:fs";
@@ -23,16 +23,13 @@ import { type Bench, withBench } from "./rpc/bench-directory.ts";
 import { printBanner } from "./support/banner.ts";
 
 const { values } = parseArgs({
-  options: {
-    "topic-mb": { type: "string", default: "100,5000" },
-    partitions: { type: "string", default: "2,8" },
-  },
+  options: { splits: { type: "string", default: "100:2,100:8,5000:2" } },
 });
 
 const TOPIC = "t";
 const SERVERS = 3;
 const VALUE_BYTES = 1_000;
-const BATCH_RECORDS = 1_000;
+const BATCH_RECORDS = 20_000;
 const FILLED_KEYS = 100_000;
 const WRITERS = 32;
 const WRITER_PAUSE_MS = 50;
@@ -78,14 +75,15 @@ class Writers {
   }
 }
 
-async function fill({ log }: Clients, recordCount: number): Promise<void> {
+async function fill(topic: Topic, recordCount: number): Promise<void> {
+  const bytes = randomBytes(BATCH_RECORDS * VALUE_BYTES);
   for (let first = 0; first < recordCount; first += BATCH_RECORDS) {
-    const bytes = randomBytes(BATCH_RECORDS * VALUE_BYTES);
-    const records = Array.from({ length: BATCH_RECORDS }, (_, at) => ({
-      key: encodeText(`k${(first + at) % FILLED_KEYS}`),
+    const length = Math.min(BATCH_RECORDS, recordCount - first);
+    const records = Array.from({ length }, (_, at) => ({
+      key: `k${(first + at) % FILLED_KEYS}`,
       value: bytes.subarray(at * VALUE_BYTES, (at + 1) * VALUE_BYTES),
     }));
-    await log.produce({ topic: TOPIC, records });
+    await topic.appendAll(records);
   }
 }
 
@@ -115,9 +113,9 @@ async function measure(bench: Bench, topicMb: number, partitions: number) {
   const servers = await startCluster(bench, "bun", name, SERVERS);
   const clients = clientsOf(servers[0]);
   await clients.topics.createTopic({ topic: TOPIC });
-  await fill(clients, (topicMb * 1e6) / VALUE_BYTES);
-  const topicBytes = Number((await clients.topics.getTopic({ topic: TOPIC })).status?.diskBytes);
   const client = connect(servers.map(({ address }) => `http://${address}`));
+  await fill(client.topic(TOPIC), (topicMb * 1e6) / VALUE_BYTES);
+  const topicBytes = Number((await clients.topics.getTopic({ topic: TOPIC })).status?.diskBytes);
   const writers = new Writers(client.topic(TOPIC));
   await sleep(CALM_MS);
   writers.takeLongestMs();
@@ -146,9 +144,9 @@ async function measure(bench: Bench, topicMb: number, partitions: number) {
 
 await withBench("split", async (bench) => {
   printBanner({ disk: bench.dir, sync: "always", runtimes: ["bun"] });
-  for (const topicMb of values["topic-mb"].split(",").map(Number))
-    for (const partitions of values.partitions.split(",").map(Number)) {
-      const row = await measure(bench, topicMb, partitions);
-      process.stdout.write(`${JSON.stringify({ what: "split", ...row })}\n`);
-    }
+  for (const one of values.splits.split(",")) {
+    const [topicMb = 0, partitions = 2] = one.split(":").map(Number);
+    const row = await measure(bench, topicMb, partitions);
+    process.stdout.write(`${JSON.stringify({ what: "split", ...row })}\n`);
+  }
 });
