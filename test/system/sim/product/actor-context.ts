@@ -134,7 +134,7 @@ export class ActorContext {
 
   /** Lets work continue in the background. Its failure is a violation. */
   spawn(work: Promise<unknown>): void {
-    work.catch((error) => this.report(error instanceof Error ? `${error.stack}` : `${error}`));
+    work.catch((error) => this.report((error instanceof Error && error.stack) || `${error}`));
   }
 
   /** Repeats `step` until the run ends, with a random pause before each. */

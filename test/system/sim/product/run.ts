@@ -43,7 +43,9 @@ const LAZY_MODULES = [
     "read/list-keys",
     "read/read-page",
     "groups/group",
+    "jobs/control",
     "keys/keys",
+    "keys/partition-sender",
     "values/schema",
     "transactions/run",
   ].map((name) => `npm/gen/sdk/${name}.js`),
@@ -141,7 +143,8 @@ export async function runProduct(
   const undo = simulateProcess(clock, new SeededRandom(seed), cluster.archives);
   const endObserving = observeSteps(cluster);
   // These workers store the stacks of their failures, whose paths would make the run depend on its checkout.
-  const restoreStacks = replace(Error, options.isQueuesOnly ? { stackTraceLimit: 0 } : {});
+  const storesStacks = options.isQueuesOnly || options.isSplitOnly;
+  const restoreStacks = replace(Error, storesStacks ? { stackTraceLimit: 0 } : {});
   try {
     let isDone = false;
     world.spawn(

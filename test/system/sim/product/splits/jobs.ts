@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { LogRecord } from "proglog";
-import { inEachSplitTopic, insistOn } from "./topics.ts";
+import { inEachSplitTopic, insistOn, tracingLogger } from "./topics.ts";
 
 const PREFIX = "jobs/";
 const KEYS = Array.from({ length: 10 }, (_, at) => `${PREFIX}${at}`);
@@ -32,7 +32,9 @@ interface Job {
  */
 export const SPLIT_JOBS = inEachSplitTopic(Object.values(COUNTS), (world, { name, timesMs }) => {
   const host = world.cluster.addHost(`jobs-of-${name}`);
-  const topic = host.connect(world.cluster.administratorToken).topic(name);
+  const topic = host
+    .connect(world.cluster.administratorToken, { logger: tracingLogger(world) })
+    .topic(name);
   const { groups } = host.services(world.cluster.administratorToken);
   const group = topic.group(GROUP);
   const names = { topic: name, group: GROUP };

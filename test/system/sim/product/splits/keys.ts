@@ -46,7 +46,7 @@ export const SPLIT_COMPACTED: Feature = {
     };
     const split = async () => {
       for (const count of [2, 4]) {
-        await world.sleep(6_000, 20_000);
+        await world.sleep(3_000, 8_000);
         await insistOn(world, `split ${name}`, () => admin.addPartitions(name, count));
       }
     };
@@ -129,7 +129,7 @@ function keysActor(world: ActorContext, name: string, isCompacted: boolean): Act
     const [key, value] = world.pick([...users]);
     users.delete(key);
     const request = { topic: name, key: Buffer.from(key), erase: true };
-    if ((await world.attempt(() => log.deleteKeys(request))).failure) return;
+    await insistOn(world, `erase ${key} of ${name}`, () => log.deleteKeys(request));
     for (const machine of cluster.machines)
       for (const [path, bytes] of machine.disk.dump())
         if (Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).includes(value))
@@ -180,7 +180,7 @@ function keysActor(world: ActorContext, name: string, isCompacted: boolean): Act
 
   return {
     async prepare() {
-      for (const key of CODES) await write(key, "code", undefined, world.integer(5_000, 45_000));
+      for (const key of CODES) await write(key, "code", undefined, world.integer(2_000, 25_000));
       for (let left = 12; left > 0; left -= 1) await addUser();
     },
     async run() {

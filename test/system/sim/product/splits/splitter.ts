@@ -31,7 +31,7 @@ export const SPLITTER = inEachSplitTopic(
     };
     const splitAll = async () => {
       for (const total of counts.slice(1)) {
-        await world.sleep(6_000, 20_000);
+        await world.sleep(3_000, 8_000);
         timesMs.set(count, Math.floor(world.nowUs / 1_000));
         await world.sleep(1);
         await Promise.all([

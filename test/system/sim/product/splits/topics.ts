@@ -1,3 +1,4 @@
+import type { Logger } from "proglog";
 import type { Actor, ActorContext, Feature } from "../actor-context.ts";
 import { UNWATCHED_PREFIX } from "../witness.ts";
 
@@ -54,4 +55,9 @@ export function inEachSplitTopic(
 /** Repeats a call until it succeeds. */
 export function insistOn(world: ActorContext, what: string, call: () => Promise<unknown>) {
   return world.insist(what, async () => (await world.attempt(call)).failure?.message);
+}
+
+/** Sends the messages of a worker to the trace instead of standard error. */
+export function tracingLogger({ trace }: ActorContext): Logger {
+  return { warn: trace, error: trace };
 }
