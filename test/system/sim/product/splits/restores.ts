@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { createAdmin } from "proglog/admin";
 import { ARCHIVE_DIR, BACKUP_DIR } from "../archives.ts";
+import { ARCHIVE_INTERVAL_MS } from "../cluster.ts";
 import { collect } from "../collect.ts";
 import { proglog } from "../command-line.ts";
 import { inEachSplitTopic, insistOn } from "./topics.ts";
@@ -63,6 +64,8 @@ export const SPLIT_RESTORES = inEachSplitTopic(
       async prepare() {
         await append();
         await insistOnBackup();
+        // Without a state from before the first split, a restore from the archive has the later partitions.
+        await world.sleep(2 * ARCHIVE_INTERVAL_MS);
       },
       async run() {
         await Promise.all([
