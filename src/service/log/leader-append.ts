@@ -5,6 +5,7 @@ import { ProglogError } from "../../base/errors.ts";
 import type { RecordOptions } from "../../topics/records/appends.ts";
 import type { PartitionedTopic, PartitionOfTopic } from "../../topics/records/partitioning.ts";
 import { namesStates } from "../../topics/records/stream-records.ts";
+import { originOf } from "../../topics/state/splits.ts";
 import type { Acknowledgement, Appending, Partition } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
@@ -48,12 +49,40 @@ export function appendAtLeader(
   options: Appending,
   context: RequestContext,
 ): Promise<Produced> {
+  if (batch.options !== undefined && topic.splitGate?.splitOffset) {
+    const appending = appendWithCopies(node, topic, batch, options, context);
+    return appending.then((done) => asFirstAppended(done, topic, batch));
+  }
   const isByClient = topic.partition?.topic.isByKey === false;
   const grown = isByClient ? grownByClient(node.view, topic.info.name) : undefined;
   // The HTTP streams of such a topic belong to one partition each.
   if (grown === undefined || batch.unchanged?.keys.some(namesStates))
     return appendWithCopies(node, topic, batch, options, context);
   return appendAfterGrowth(node, [grown, topic], batch, options, context);
+}
+
+/** A duplicate gets the position that its original got, although a split may have given that record to this partition. */
+function asFirstAppended(done: Acknowledgement, topic: Partition, batch: LeaderBatch): Produced {
+  const { lineage } = topic.jobs;
+  if (lineage === undefined || done.duplicates === undefined) return done;
+  const moved = done.duplicates
+    .map((one) => ({ ...one, partition: originOf(lineage, one.offset) }))
+    .filter(({ partition }) => partition !== lineage.partition);
+  return withOriginals(done, lineage.partition, batch, moved);
+}
+
+/** @param moved the duplicates whose originals were appended to other partitions */
+function withOriginals(
+  done: Acknowledgement,
+  partition: number,
+  batch: LeaderBatch,
+  moved: readonly Pick<MovedId, "index" | "offset" | "partition">[],
+): Produced {
+  if (moved.length === 0) return done;
+  const records = placesOf(done, partition, batch.records.count);
+  for (const one of moved) records[one.index] = { ...one, isDuplicate: true };
+  const isRepeated = done.duplicates?.length === records.length;
+  return { ...done, records, partition: isRepeated ? records[0]?.partition : partition };
 }
 
 /** Lets the record IDs and the conditions of a batch cover the partitions that its keys had before. */
@@ -87,11 +116,7 @@ async function appendAfterGrowth(
   const done = await (keys.length === 0
     ? append()
     : appendIfHolder(node.view, [grown, topic], keys, context, append, refused));
-  if (moved.length === 0) return done;
-  const records = placesOf(done, partition, given.records.count);
-  for (const one of moved) records[one.index] = { ...one, isDuplicate: true };
-  const isRepeated = done.duplicates?.length === records.length;
-  return { ...done, records, partition: isRepeated ? records[0]?.partition : partition };
+  return withOriginals(done, partition, given, moved);
 }
 
 function appendWithCopies(

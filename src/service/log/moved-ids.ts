@@ -50,11 +50,17 @@ export async function findMovedIds(
   context: RequestContext,
 ): Promise<MovedId[]> {
   const asked = new Map<number, RecordOptions[]>();
+  // The first key among the records whose IDs were derived from each value.
+  const leadingKeys = new Map<string, Uint8Array>();
+  for (const { id, index } of batch.options.toReversed()) {
+    const key = keyOf(batch.recordAt(index));
+    if (id && key !== undefined) leadingKeys.set(sharedIdOf(id), key);
+  }
   let bytes = 0;
   for (const { id, index } of batch.options) {
     if (!id) continue;
     const key = keyOf(batch.recordAt(index));
-    const earlier = hashesOf(key, id)
+    const earlier = hashesOf(key, id, leadingKeys)
       .filter((hash) => hash(topic.partitionCount) === batch.partition)
       .flatMap((hash) => counts.map(hash));
     for (const partition of new Set(earlier)) {
@@ -82,11 +88,26 @@ export async function findMovedIds(
   return withoutEnded(found, batch);
 }
 
-/** How a record may have been routed. One without a key follows its ID, or the ID from which that was derived. */
-function hashesOf(key: Uint8Array | undefined, id: string) {
-  if (key !== undefined) return [(count: number) => partitionOfKey(key, count)];
-  const ids = new Set([id, id.replace(/ \d+$/, "")]);
-  return Array.from(ids, (one) => (count: number) => partitionOfId(one, count));
+/** How a record may have been routed. One without a key follows its ID, the ID from which that was derived, or its request's first key. */
+function hashesOf(
+  key: Uint8Array | undefined,
+  id: string,
+  leadingKeys: ReadonlyMap<string, Uint8Array>,
+) {
+  const hashOf = (one: Uint8Array) => (count: number) => partitionOfKey(one, count);
+  if (key !== undefined) return [hashOf(key)];
+  const sharedId = sharedIdOf(id);
+  const leading = leadingKeys.get(sharedId);
+  const ofIds = Array.from(
+    new Set([id, sharedId]),
+    (one) => (count: number) => partitionOfId(one, count),
+  );
+  return leading === undefined ? ofIds : [...ofIds, hashOf(leading)];
+}
+
+/** The inverse of `idOfRecord`. */
+function sharedIdOf(id: string): string {
+  return id.replace(/ \d+$/, "");
 }
 
 function withoutValue(record: Uint8Array): Uint8Array {
