@@ -1,6 +1,6 @@
 /* Batches that their senders have routed before the topic grew (ADR 109). */
 
-import { hasReason } from "../../base/errors.ts";
+import { hasReason, ProglogError } from "../../base/errors.ts";
 import { type Generation, hasSplit } from "../../base/generations.ts";
 import { partitionName, topicOfName } from "../../base/partitions.ts";
 import { errorOfMisrouted } from "../../topics/producers/misrouted-batches.ts";
@@ -30,8 +30,31 @@ export function earlierGenerationOf(
 
 /** Whether the batch means the same in the partitions that its keys have now. */
 export function followsSplits(batch: Batch, { generations }: PartitionedTopic): boolean {
-  const { expectedNextOffset, fencingToken, producer } = batch;
-  return hasSplit(generations) && (producer ?? fencingToken ?? expectedNextOffset) === undefined;
+  return hasSplit(generations) && isPortable(batch);
+}
+
+function isPortable({ expectedNextOffset, fencingToken, producer }: Batch): boolean {
+  return (producer ?? fencingToken ?? expectedNextOffset) === undefined;
+}
+
+/** Makes the refusal of a batch retryable if a new stream would route it by the partitions that the topic has now. */
+export function errorOfStream(
+  { view }: NodeSource,
+  { routedIn, topic: name }: Pick<TopicRequest, "routedIn" | "topic">,
+  batch: Batch,
+  thrown: unknown,
+): unknown {
+  if (!hasReason(thrown, "PARTITION_REQUIRED") && !hasReason(thrown, "WRONG_PARTITION"))
+    return thrown;
+  const topic = routedIn?.name ?? name;
+  const grown = topic === topicOfName(name) ? view.partitioned(topic) : undefined;
+  if (grown === undefined || grown.id === routedIn?.id || batch.topicId || !isPortable(batch))
+    return thrown;
+  const message = `Cannot continue the stream to topic "${topic}": it has grown to ${grown.partitionCount} partitions. Send the unacknowledged batches in a new stream`;
+  return new ProglogError("NOT_LEADER", message, {
+    metadata: { topic, outcome: "none" },
+    cause: thrown,
+  });
 }
 
 /**

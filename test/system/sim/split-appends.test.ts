@@ -85,6 +85,60 @@ for (const partitioning of [Partitioning.KEY, Partitioning.CLIENT]) {
       assert.deepEqual(await valuesOf(world, "t"), ["sequence 0", "id"]);
     }));
 
+  test(`a retry with an Idempotency-Key gets the first positions after a growth ${kind}`, () =>
+    simulated(3, 3, async (world) => {
+      const { log, topics } = world.rpc;
+      await topics.createTopic({ topic: "t", settings: { partitions: 2, partitioning } });
+      const keyless = (value: string) => ({ value: Buffer.from(value) });
+      const batches = [2, 3, 4, 5].flatMap((at) => [
+        [keyless(`a${at}`), keyless(`b${at}`)],
+        [keyless(`c${at}`), recordOf(keyOf(at, 8), `d${at}`), keyless(`e${at}`)],
+      ]);
+      const sendAll = async () => {
+        const places: unknown[] = [];
+        for (const [at, records] of batches.entries()) {
+          const headers = { "idempotency-key": `request-${at}` };
+          const done = await log.produce({ topic: "t", records }, { headers });
+          places.push([done.partition, done.firstOffset, done.lastOffset]);
+        }
+        return places;
+      };
+      const first = await sendAll();
+      await topics.addPartitions({ topic: "t", partitions: 8 });
+      const again = await sendAll();
+      assert.equal((await valuesOf(world, "t")).length, batches.flat().length);
+      assert.deepEqual(again, first);
+    }));
+
+  test(`a stream that names its topic can be retried after a growth ${kind}`, () =>
+    simulated(4, 3, async (world) => {
+      const { log, topics } = world.rpc;
+      await topics.createTopic({ topic: "t" });
+      const messageOf = (id: string) => ({
+        batches: [{ topic: "t", records: [recordOf(keyOf(3, 4), id)], recordOptions: [{ id }] }],
+      });
+      for (const partitions of [2, 4]) {
+        const grown = Promise.withResolvers<void>();
+        const input = (async function* () {
+          yield messageOf(`before ${partitions}`);
+          await grown.promise;
+          yield messageOf(`after ${partitions}`);
+        })();
+        const responses = log.produceStream(input)[Symbol.asyncIterator]();
+        await responses.next();
+        await topics.addPartitions({ topic: "t", partitions, partitioning });
+        grown.resolve();
+        await assert.rejects(responses.next(), (thrown) => failureOf(thrown).isRetryable);
+        const retry = (async function* () {
+          yield messageOf(`before ${partitions}`);
+          yield messageOf(`after ${partitions}`);
+        })();
+        await Array.fromAsync(log.produceStream(retry));
+        await world.sleep(10_000);
+      }
+      assert.deepEqual(await valuesOf(world, "t"), ["before 2", "after 2", "before 4", "after 4"]);
+    }));
+
   test(`a stream of a topic's only partition gets its first responses after a growth ${kind}`, () =>
     simulated(2, 3, async (world) => {
       const { log, topics } = world.rpc;
