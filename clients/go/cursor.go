@@ -20,6 +20,9 @@ type cursor struct {
 	timeUs    uint64
 	// includesOpen makes the unread partitions start where a read from the end would have at that time.
 	includesOpen bool
+	// isBeforeSplit means that a parent may have passed records that its children have yet to deliver. The first OFFSET
+	// then has a leading zero.
+	isBeforeSplit bool
 }
 
 type position struct {
@@ -29,6 +32,8 @@ type position struct {
 }
 
 var pairPattern = regexp.MustCompile(`^([0-9a-z]{1,11})(?:_([0-9a-z]{1,11}))?$`)
+
+var beforeSplitPattern = regexp.MustCompile(`^-*0[0-9a-z].*-`)
 
 // parsePair returns how many numbers text has, or 0 if it is invalid.
 func parsePair(text string) (first, second uint64, count int) {
@@ -51,7 +56,7 @@ func parseCursor(text string) *cursor {
 	if !ok || len(parts) < 2 {
 		return nil
 	}
-	c := &cursor{}
+	c := &cursor{isBeforeSplit: beforeSplitPattern.MatchString(text)}
 	for partition, part := range parts[:len(parts)-1] {
 		offset, cleanOffset, count := parsePair(part)
 		if count == 0 && part != "" {
@@ -83,13 +88,24 @@ func CursorCovers(cursor string, record Appended) (bool, error) {
 		return false, invalid("cannot compare a cursor with offset %d of partition %d", record.Offset, at)
 	}
 	positions := from.cursor.positions
-	return at < len(positions) && positions[at].offset > uint64(record.Offset), nil
+	if at >= len(positions) {
+		return false, nil
+	}
+	holders := positions[at : at+1]
+	if from.cursor.isBeforeSplit {
+		// A split may have given the record to any later partition.
+		holders = positions[at:]
+	}
+	return !slices.ContainsFunc(holders, func(p position) bool { return p.offset <= uint64(record.Offset) }), nil
 }
 
 func (c *cursor) String() string {
-	text, hasUnread := []byte("c"), false
+	text, hasUnread, needsMark := []byte("c"), false, c.isBeforeSplit
 	for _, p := range c.positions {
 		if p.isSet {
+			if needsMark {
+				text, needsMark = append(text, '0'), false
+			}
 			text = strconv.AppendUint(text, p.offset, 36)
 			if p.cleanOffset != 0 || len(c.positions) == 1 {
 				text = strconv.AppendUint(append(text, '_'), p.cleanOffset, 36)
@@ -109,7 +125,7 @@ func (c *cursor) String() string {
 // extended returns the cursor for a topic that has grown to this layout. After a split, a child continues at the
 // position of its parent. Otherwise the new partitions have not been read.
 func (c *cursor) extended(to *layout) *cursor {
-	next := &cursor{topicID: to.topicID, positions: make([]position, to.count)}
+	next := &cursor{topicID: to.topicID, positions: make([]position, to.count), isBeforeSplit: c.isBeforeSplit}
 	for at := range next.positions {
 		if to.isByKey || at < len(c.positions) {
 			next.positions[at] = c.positions[at%len(c.positions)]
@@ -135,8 +151,16 @@ func (m *cursorMark) move(partition int, offset, cleanOffset uint64) {
 	m.changes = append(m.changes, position{partition, true, offset, cleanOffset})
 }
 
+// setBeforeSplit applies to the present position and to later ones.
+func (m *cursorMark) setBeforeSplit(isBefore bool) {
+	if isBefore != m.base.isBeforeSplit {
+		*m = cursorMark{base: m.cursor()}
+		m.base.isBeforeSplit = isBefore
+	}
+}
+
 func (m cursorMark) cursor() *cursor {
-	c := &cursor{m.base.topicID, slices.Clone(m.base.positions), m.base.timeUs, m.base.includesOpen}
+	c := &cursor{m.base.topicID, slices.Clone(m.base.positions), m.base.timeUs, m.base.includesOpen, m.base.isBeforeSplit}
 	for _, change := range m.changes {
 		c.positions[change.partition] = change
 	}

@@ -56,12 +56,15 @@ type feed struct {
 	// isCurrent is the same for firstEnd, which does not outlast a growth of the topic.
 	isCurrent bool
 	firstEnd  *uint64
+	// isPastSplit is true once the reader has finished the records that the partition has inherited.
+	isPastSplit bool
 }
 
 type page struct {
 	feed                                 *feed
 	records                              []*pb.ConsumedRecord
 	resumeOffset, cleanOffset, endOffset uint64
+	splitOffset                          uint64
 	isBehind, isLast                     bool
 	topicID                              uint64
 	partition                            int
@@ -146,6 +149,7 @@ func (f *feed) run(ctx context.Context, follows bool, pages chan<- page) {
 		p := page{
 			feed: f, records: response.Records, resumeOffset: response.ResumeOffset, endOffset: response.HighWatermark,
 			cleanOffset: cmp.Or(response.CleanOffset, f.request.CleanOffset),
+			splitOffset: response.GetSplitOffset(),
 			isBehind:    response.ResumeOffset < response.HighWatermark,
 		}
 		if f.isAlone {
@@ -174,8 +178,8 @@ func (f *feed) run(ctx context.Context, follows bool, pages chan<- page) {
 }
 
 // isNeeded reports whether a feed may have an earlier record of a key that another one has. A tail that has caught up
-// needs none, because a key then moves only when the topic grows. After a split, a parent must not pass the records
-// that a child has yet to deliver, or the cursor would seem to cover their appends.
+// needs none, because a key then moves only when the topic grows. After a split, the cursors of later records could
+// otherwise be before that split, and would then not cover those records.
 func (r *reading) isNeeded(f *feed) bool {
 	return (r.isByClient || r.hasGrown) && !(r.follows && f.isCurrent)
 }
@@ -204,6 +208,17 @@ func (r *reading) merge(ctx context.Context, yield func(*StoredRecord) bool) *Er
 	// ready holds the feeds that have a record. The one with the oldest record is last.
 	var ready []*feed
 	lagging := len(r.feeds)
+	beforeSplit := len(r.feeds)
+	// move advances the cursor, which is marked until every partition has been read up to its split.
+	move := func(f *feed, p *page, offset uint64) {
+		r.mark.move(f.slot, offset, p.cleanOffset)
+		if !f.isPastSplit && offset >= p.splitOffset {
+			f.isPastSplit = true
+			beforeSplit--
+		}
+		hasSplit := r.mark.base.isBeforeSplit || p.splitOffset > 0 && len(r.feeds) > 1
+		r.mark.setBeforeSplit(hasSplit && beforeSplit > 0)
+	}
 	// reach notes that the reader has finished the records of a feed below an offset.
 	reach := func(f *feed, p page, offset uint64) {
 		if r.onCaughtUp == nil || f.hasCaughtUp {
@@ -230,7 +245,7 @@ func (r *reading) merge(ctx context.Context, yield func(*StoredRecord) bool) *Er
 				}
 				return p.err
 			}
-			r.mark.move(f.slot, p.resumeOffset, p.cleanOffset)
+			move(f, &p, p.resumeOffset)
 			f.pages = slices.Delete(f.pages, 0, 1)
 			<-f.room
 			reach(f, p, p.resumeOffset)
@@ -267,7 +282,7 @@ func (r *reading) merge(ctx context.Context, yield func(*StoredRecord) bool) *Er
 			p := &f.pages[0]
 			record := decodeRecord(p.records[0], f.partition)
 			p.records = p.records[1:]
-			r.mark.move(f.slot, uint64(record.Offset)+1, p.cleanOffset)
+			move(f, p, uint64(record.Offset)+1)
 			if record.mark = r.mark; !yield(record) {
 				return nil
 			}
@@ -301,7 +316,7 @@ func (r *reading) merge(ctx context.Context, yield func(*StoredRecord) bool) *Er
 				awaited--
 			}
 			if len(p.records) > 0 {
-				r.mark.move(f.slot, p.records[0].Offset, p.cleanOffset)
+				move(f, &p, p.records[0].Offset)
 			}
 			if err := advance(f); err != nil {
 				return err

@@ -6,6 +6,7 @@
  * Numbers are in base 36. There is one position for each partition, in order. An empty one belongs to a partition that
  * has not been read yet, which starts at TIME, or at its first record. A leading zero in TIME, which older libraries
  * ignore, includes the transactions that were open then. The ID comes last, so that a text that was cut short is refused.
+ * A leading zero in the first OFFSET, which they ignore too, means that some partition may not have been read up to its split.
  * A read of a single partition gives a cursor with one position and the ID of that partition.
  */
 import { PARTITION_COUNT_MAX } from "./partitions.ts";
@@ -28,13 +29,19 @@ export interface Cursor {
   readonly timeUs: number;
   /** They start before the transactions that were open at that time, as a read from the end does. */
   readonly includesOpen?: true;
+  /** A parent's position may have passed records that its children have yet to deliver. */
+  readonly isBeforeSplit?: boolean;
 }
 
 const RADIX = 36;
+const BEFORE_SPLIT = /^c-*0[0-9a-z].*-/;
 const PAIR = /^([0-9a-z]{1,11})(?:_([0-9a-z]{1,11}))?$/;
 
-export function formatCursor({ topicId, positions, timeUs, includesOpen }: Cursor): string {
+export function formatCursor(cursor: Cursor): string {
+  const { topicId, positions, timeUs, includesOpen, isBeforeSplit } = cursor;
   const parts = Array.from(positions, (position) => (position ? formatPosition(position) : ""));
+  const marked = isBeforeSplit ? parts.findIndex((part) => part !== "") : -1;
+  if (marked >= 0) parts[marked] = `0${parts[marked]}`;
   const time =
     timeUs > 0 && parts.includes("") ? `${includesOpen ? "0" : ""}${digits(timeUs)}_` : "";
   return joinCursor(parts, topicId, time);
@@ -68,7 +75,9 @@ export function parseCursor(text: string): Cursor | undefined {
   // A request with the ID 0 would accept any topic.
   if (topicId === 0) return undefined;
   const includesOpen = timeUs > 0 && lastPart.startsWith("0");
-  return { topicId, positions, timeUs, ...(includesOpen && { includesOpen }) };
+  const isBeforeSplit = BEFORE_SPLIT.test(text);
+  const flags = { ...(includesOpen && { includesOpen }), ...(isBeforeSplit && { isBeforeSplit }) };
+  return { topicId, positions, timeUs, ...flags };
 }
 
 /** A topic after it has grown. If it is partitioned by key, it has grown by splitting. */

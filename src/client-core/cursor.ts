@@ -41,6 +41,13 @@ export class CursorTracker {
     this.moveCount += 1;
   }
 
+  /** Applies to the present position and to later ones. */
+  setBeforeSplit(isBeforeSplit: boolean): void {
+    if (isBeforeSplit === (this.#base.isBeforeSplit ?? false)) return;
+    this.#base = { ...this.cursor, isBeforeSplit };
+    this.#changes = [];
+  }
+
   get cursor(): Cursor {
     return withChanges(this.#base, this.#changes, this.#changes.length);
   }

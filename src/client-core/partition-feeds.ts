@@ -56,8 +56,8 @@ export interface FeedOptions
    */
   readonly isByKey: boolean;
   /**
-   * The read continues after a split, and waits in the same way. A parent's position would otherwise pass records that a child
-   * has yet to deliver, and the cursor would seem to cover their appends.
+   * The read continues after a split, and waits in the same way. The cursors of later records could otherwise be before the
+   * split, and would then not cover those records.
    */
   readonly isAfterSplit?: boolean | undefined;
   /** Without `follows`: each partition ends before the first record for which this is true. */
@@ -121,6 +121,8 @@ export class Feed {
   windowBytes = PAGE_BYTES_MIN;
   /** The high watermark of the first response, unless the read ends earlier. */
   firstEnd: number | undefined;
+  /** See `ConsumeResponse.split_offset`. */
+  splitOffset = 0;
   isBehind = true;
   isDone = false;
   /** True from a failure until the next response. */
@@ -158,6 +160,8 @@ export class PartitionFeeds {
   /** The feeds that wait for their turn, with no page and with one. */
   readonly #empty = new Set<Feed>();
   readonly #low = new Set<Feed>();
+  /** The feeds whose position is not known to have reached their split. */
+  readonly #beforeSplit = new Set<Feed>();
   #callCount = 0;
   #heldBytes = 0;
   /** Counts failed pages. After one, every partition is probed again, since others may have lost the same server. */
@@ -183,6 +187,7 @@ export class PartitionFeeds {
     this.openCount = starts.length;
     for (const feed of this.all) {
       this.catchingUp.add(feed);
+      this.#beforeSplit.add(feed);
       this.#update(feed);
       void this.#run(feed);
     }
@@ -194,10 +199,20 @@ export class PartitionFeeds {
   }
 
   /** Moves the cursor past the head of a feed. The head stays valid until {@link advance}. */
-  pass({ partition, head, pages, at }: Feed): void {
+  pass(feed: Feed): void {
+    const { head, pages, at } = feed;
     const { records, resumeOffset, cleanOffset } = pages[0] as Page;
     const next = at + 1 === records.length ? resumeOffset : head.offset + 1;
-    this.#tracker.move(partition, this.#isNewestFirst ? head.offset : next, cleanOffset);
+    if (this.#isNewestFirst) this.#tracker.move(feed.partition, head.offset, cleanOffset);
+    else this.#moveForward(feed, next, cleanOffset);
+  }
+
+  #moveForward(feed: Feed, offset: number, cleanOffset: number): void {
+    this.#tracker.move(feed.partition, offset, cleanOffset);
+    if (this.#beforeSplit.size === 0) return;
+    if (offset >= feed.splitOffset) this.#beforeSplit.delete(feed);
+    if (this.#beforeSplit.size === 0) this.#tracker.setBeforeSplit(false);
+    else if (feed.splitOffset > 0) this.#tracker.setBeforeSplit(true);
   }
 
   /** Makes the next record the head. @returns false if there is none */
@@ -368,6 +383,7 @@ export class PartitionFeeds {
     while (message.resumeOffset > end && offsetOf(records.at(-1)) >= end) records.pop();
     position.start = { offset: resumeOffset };
     position.cleanOffset = cleanOffset;
+    feed.splitOffset ||= message.splitOffset;
     feed.firstEnd = Math.min(feed.firstEnd ?? highWatermark, end);
     feed.isDone = isNewestFirst ? resumeOffset === 0 : resumeOffset >= end;
     feed.isBehind = !feed.isDone && !isStreamed && (isNewestFirst || resumeOffset < highWatermark);
@@ -380,7 +396,7 @@ export class PartitionFeeds {
     if (isNewestFirst) {
       const top = start.timeUs === undefined ? highWatermark : first + Math.min(1, records.length);
       if (start.offset === undefined) this.#tracker.move(partition, top, cleanOffset);
-    } else if (last === undefined) this.#tracker.move(partition, first, cleanOffset);
+    } else if (last === undefined) this.#moveForward(feed, first, cleanOffset);
     else last.resumeOffset = first;
     if (records.length > 0) {
       // The records are views of the whole response.

@@ -24,6 +24,7 @@ import {
   CONSUME_STREAM_RESPONSE_PARTITION_NUMBER,
   CONSUME_STREAM_RESPONSE_RECORDS_NUMBER,
   CONSUME_STREAM_RESPONSE_RESUME_OFFSET_NUMBER,
+  CONSUME_STREAM_RESPONSE_SPLIT_OFFSET_NUMBER,
   CONSUME_STREAM_RESPONSE_TOPIC_ID_NUMBER,
 } from "../gen/fields.ts";
 import type { KeyOrder } from "../gen/proglog/v1/log_service_pb.ts";
@@ -127,6 +128,8 @@ export class ReadMessage {
   declare topicId: number;
   /** Where `cleanOffset` is, but only for a partitioned topic. */
   declare partition: number | undefined;
+  /** Only in the first message of a stream. */
+  declare readonly splitOffset: number;
 
   constructor(fields: readonly EncodedField[]) {
     const numbers: number[] = [];
@@ -142,6 +145,7 @@ export class ReadMessage {
     this.cleanOffset = numbers[CONSUME_STREAM_RESPONSE_CLEAN_OFFSET_NUMBER] ?? 0;
     this.topicId = numbers[CONSUME_STREAM_RESPONSE_TOPIC_ID_NUMBER] ?? 0;
     this.partition = numbers[CONSUME_STREAM_RESPONSE_PARTITION_NUMBER];
+    this.splitOffset = numbers[CONSUME_STREAM_RESPONSE_SPLIT_OFFSET_NUMBER] ?? 0;
   }
 
   /** Calls `visit` for each record until it returns false. The record is one object, filled anew. */

@@ -59,6 +59,30 @@ test("a cursor from before a topic grew covers no record of a new partition", ()
     assert.ok(cursorCovers(await cursorOf(before), added));
   }));
 
+test("a cursor covers an append from before a split only once the record has been read", () =>
+  simulate({ seed: 1 }, async (simulation) => {
+    const client = simulation.connect();
+    const topic = await client.createTopic("split");
+    const keys = Array.from({ length: 12 }, (_, at) => `key-${at}`);
+    const appended = await Promise.all(keys.map((key) => topic.append({ key, value: key })));
+    await createAdmin(client).addPartitions("split", 4);
+    appended.push(await topic.append({ key: "later", value: "later" }));
+    // Each read begins at the cursor of the previous record.
+    let from = "start";
+    for (const count of appended.keys()) {
+      for await (const { cursor } of topic.read({ from })) {
+        from = cursor;
+        break;
+      }
+      const covered = appended.filter((one) => cursorCovers(from, one));
+      assert.ok(
+        covered.every((one) => appended.indexOf(one) <= count),
+        `${from} after ${count}`,
+      );
+    }
+    assert.ok(appended.every((one) => cursorCovers(from, one)));
+  }));
+
 test("the cursor of a tail advances while its keys are quiet", () =>
   simulate({ seed: 1 }, async (simulation) => {
     const client = simulation.connect();

@@ -34,6 +34,13 @@ export class CursorTracker {
         this.#changes.push(partition, offset, cleanOffset);
         this.moveCount += 1;
     }
+    /** Applies to the present position and to later ones. */
+    setBeforeSplit(isBeforeSplit) {
+        if (isBeforeSplit === (this.#base.isBeforeSplit ?? false))
+            return;
+        this.#base = { ...this.cursor, isBeforeSplit };
+        this.#changes = [];
+    }
     get cursor() {
         return withChanges(this.#base, this.#changes, this.#changes.length);
     }

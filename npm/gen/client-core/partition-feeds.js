@@ -55,6 +55,8 @@ export class Feed {
     windowBytes = PAGE_BYTES_MIN;
     /** The high watermark of the first response, unless the read ends earlier. */
     firstEnd;
+    /** See `ConsumeResponse.split_offset`. */
+    splitOffset = 0;
     isBehind = true;
     isDone = false;
     /** True from a failure until the next response. */
@@ -89,6 +91,8 @@ export class PartitionFeeds {
     /** The feeds that wait for their turn, with no page and with one. */
     #empty = new Set();
     #low = new Set();
+    /** The feeds whose position is not known to have reached their split. */
+    #beforeSplit = new Set();
     #callCount = 0;
     #heldBytes = 0;
     /** Counts failed pages. After one, every partition is probed again, since others may have lost the same server. */
@@ -104,6 +108,7 @@ export class PartitionFeeds {
         this.openCount = starts.length;
         for (const feed of this.all) {
             this.catchingUp.add(feed);
+            this.#beforeSplit.add(feed);
             this.#update(feed);
             void this.#run(feed);
         }
@@ -113,10 +118,25 @@ export class PartitionFeeds {
         return this.#heldBytes >= HELD_BYTES_MAX;
     }
     /** Moves the cursor past the head of a feed. The head stays valid until {@link advance}. */
-    pass({ partition, head, pages, at }) {
+    pass(feed) {
+        const { head, pages, at } = feed;
         const { records, resumeOffset, cleanOffset } = pages[0];
         const next = at + 1 === records.length ? resumeOffset : head.offset + 1;
-        this.#tracker.move(partition, this.#isNewestFirst ? head.offset : next, cleanOffset);
+        if (this.#isNewestFirst)
+            this.#tracker.move(feed.partition, head.offset, cleanOffset);
+        else
+            this.#moveForward(feed, next, cleanOffset);
+    }
+    #moveForward(feed, offset, cleanOffset) {
+        this.#tracker.move(feed.partition, offset, cleanOffset);
+        if (this.#beforeSplit.size === 0)
+            return;
+        if (offset >= feed.splitOffset)
+            this.#beforeSplit.delete(feed);
+        if (this.#beforeSplit.size === 0)
+            this.#tracker.setBeforeSplit(false);
+        else if (feed.splitOffset > 0)
+            this.#tracker.setBeforeSplit(true);
     }
     /** Makes the next record the head. @returns false if there is none */
     advance(feed) {
@@ -296,6 +316,7 @@ export class PartitionFeeds {
             records.pop();
         position.start = { offset: resumeOffset };
         position.cleanOffset = cleanOffset;
+        feed.splitOffset ||= message.splitOffset;
         feed.firstEnd = Math.min(feed.firstEnd ?? highWatermark, end);
         feed.isDone = isNewestFirst ? resumeOffset === 0 : resumeOffset >= end;
         feed.isBehind = !feed.isDone && !isStreamed && (isNewestFirst || resumeOffset < highWatermark);
@@ -312,7 +333,7 @@ export class PartitionFeeds {
                 this.#tracker.move(partition, top, cleanOffset);
         }
         else if (last === undefined)
-            this.#tracker.move(partition, first, cleanOffset);
+            this.#moveForward(feed, first, cleanOffset);
         else
             last.resumeOffset = first;
         if (records.length > 0) {

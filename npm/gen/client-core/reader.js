@@ -28,6 +28,7 @@ export class ReadMessage {
         this.cleanOffset = numbers[/* CONSUME_STREAM_RESPONSE_CLEAN_OFFSET_NUMBER */ 13] ?? 0;
         this.topicId = numbers[/* CONSUME_STREAM_RESPONSE_TOPIC_ID_NUMBER */ 4] ?? 0;
         this.partition = numbers[/* CONSUME_STREAM_RESPONSE_PARTITION_NUMBER */ 14];
+        this.splitOffset = numbers[/* CONSUME_STREAM_RESPONSE_SPLIT_OFFSET_NUMBER */ 19] ?? 0;
     }
     /** Calls `visit` for each record until it returns false. The record is one object, filled anew. */
     forEachRecord(record, visit) {

@@ -168,8 +168,15 @@ const CONSUME: UnaryMethod<Filtered<ReadRequest>, ReadResult> = {
     const waitMs = wait === undefined ? 0 : toMilliseconds(wait, "wait");
     return Object.assign(toSelection(message, sizesFor(call)), { recordsMax, bytesMax, waitMs });
   },
-  encode: ({ slice, topicId, partition, cleanOffset }, { isFiltered, isPrefix }) =>
-    encodeConsumeResponse(slice, { topicId, partition, isFiltered, isPrefix, cleanOffset }),
+  encode: ({ slice, topicId, partition, cleanOffset, splitOffset }, { isFiltered, isPrefix }) =>
+    encodeConsumeResponse(slice, {
+      topicId,
+      partition,
+      isFiltered,
+      isPrefix,
+      cleanOffset,
+      splitOffset,
+    }),
   toForward: (body, { bytesMax }, call) => limitForJson(body, bytesMax, call),
   countRelayed: recordsAt(CONSUME_RESPONSE_RECORDS_NUMBER),
 };

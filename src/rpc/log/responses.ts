@@ -13,6 +13,7 @@ import {
   CONSUME_RESPONSE_PARTITION_TAG,
   CONSUME_RESPONSE_RECORDS_TAG,
   CONSUME_RESPONSE_RESUME_OFFSET_TAG,
+  CONSUME_RESPONSE_SPLIT_OFFSET_NUMBER,
   CONSUME_RESPONSE_START_CURSOR_NUMBER,
   CONSUME_RESPONSE_TOPIC_ID_TAG,
   CONSUME_STREAM_RESPONSE_HEARTBEAT_INTERVAL_TAG,
@@ -170,8 +171,9 @@ const REST_BYTES_MAX = 6 * 9 + 2 + 2 * 2 + PARTITION_BYTES_MAX;
 const CURSOR_TAG = (CONSUME_RESPONSE_CURSOR_NUMBER << 3) | 2;
 const AT_END_TAG = CONSUME_RESPONSE_AT_END_NUMBER << 3;
 const START_CURSOR_TAG = (CONSUME_RESPONSE_START_CURSOR_NUMBER << 3) | 2;
-/** Their tags, the flag, and the lengths of the two cursors. */
-const CURSOR_FIELDS_BYTES_MAX = 3 * 2 + 1 + 2 * 3;
+const SPLIT_OFFSET_TAG = CONSUME_RESPONSE_SPLIT_OFFSET_NUMBER << 3;
+/** Their tags, the flag, the lengths of the two cursors, and the offset. */
+const CURSOR_FIELDS_BYTES_MAX = 4 * 2 + 1 + 2 * 3 + 8;
 
 /** The most bytes that {@link writeRest} writes. */
 function restBytesOf({ cursor = "", startCursor = "" }: RecordSlice): number {
@@ -189,6 +191,7 @@ export interface ResponseExtras {
   readonly isPrefix?: boolean | undefined;
   /** See `DeletionWatch`. */
   readonly cleanOffset?: number;
+  readonly splitOffset?: number | undefined;
 }
 
 /** A ConsumeResponse, or a ConsumeStreamResponse: one buffer, envelope included. */
@@ -326,8 +329,9 @@ function writeRest(
   target: Uint8Array,
   start: number,
   slice: RecordSlice,
-  { topicId = 0, heartbeatMs, isFiltered, isPrefix, cleanOffset = 0, partition }: ResponseExtras,
+  extras: ResponseExtras,
 ): number {
+  const { topicId = 0, heartbeatMs, isFiltered, isPrefix, cleanOffset = 0, partition } = extras;
   let at = writeVarintField(target, start, CONSUME_RESPONSE_RESUME_OFFSET_TAG, slice.resumeOffset);
   at = writeVarintField(target, at, CONSUME_RESPONSE_HIGH_WATERMARK_TAG, slice.highWatermark);
   at = writeVarintField(target, at, CONSUME_RESPONSE_TOPIC_ID_TAG, topicId);
@@ -338,6 +342,8 @@ function writeRest(
   at = writeCursor(target, at, CURSOR_TAG, slice.cursor);
   if (slice.isAtEnd === true) at = writeVarint(target, writeVarint(target, at, AT_END_TAG), 1);
   at = writeCursor(target, at, START_CURSOR_TAG, slice.startCursor);
+  if (extras.splitOffset)
+    at = writeVarint(target, writeVarint(target, at, SPLIT_OFFSET_TAG), extras.splitOffset);
   if (heartbeatMs === undefined) return at;
   const { seconds, nanos } = toDuration(heartbeatMs);
   const content = at + 2;

@@ -59,10 +59,18 @@ export function consumeStream(): TailMethod {
     toRequest,
     decode: (body, call) => toRequest(readRequest(ConsumeStreamRequestSchema, body), call),
     encode(
-      { slices, topicId, partition, cleanOffset, isEncodedOnce },
+      { slices, topicId, partition, cleanOffset, splitOffset, isEncodedOnce },
       { heartbeatMs, isFiltered, isPrefix },
     ) {
-      const first = { topicId, partition, heartbeatMs, isFiltered, isPrefix, cleanOffset };
+      const first = {
+        topicId,
+        partition,
+        heartbeatMs,
+        isFiltered,
+        isPrefix,
+        cleanOffset,
+        splitOffset,
+      };
       return new TailMessages(slices, isEncodedOnce ? shared : undefined, first);
     },
     continuationOf(request) {

@@ -13,10 +13,15 @@ export function cursorCovers(
   cursor: string,
   record: { readonly offset: number | undefined; readonly partition?: number | undefined },
 ): boolean {
-  const positions = typeof cursor === "string" ? parseCursor(cursor)?.positions : undefined;
-  if (positions === undefined) throw invalid(cursor, "a cursor", "the whole cursor of a read");
+  const parsed = typeof cursor === "string" ? parseCursor(cursor) : undefined;
+  if (parsed === undefined) throw invalid(cursor, "a cursor", "the whole cursor of a read");
   const { offset, partition = 0 } = record;
   if (offset === undefined || !(offset >= 0))
     throw invalid(offset, "the offset", "that of an appended or committed record");
-  return (positions[partition]?.offset ?? 0) > offset;
+  // A split may have given the record to any later partition.
+  const holders = parsed.positions.slice(
+    partition,
+    parsed.isBeforeSplit ? undefined : partition + 1,
+  );
+  return holders.length > 0 && holders.every((position) => (position?.offset ?? 0) > offset);
 }

@@ -37,6 +37,8 @@ export interface ReadResult {
   readonly partition?: number | undefined;
   /** The reader passes it back with its next request. */
   readonly cleanOffset: number;
+  /** See `ConsumeResponse.split_offset`. */
+  readonly splitOffset?: number | undefined;
 }
 
 /**
@@ -139,7 +141,8 @@ async function readPage(
   const given =
     recordCount > 0 || isAtEnd ? reportedCleanOffset(request, cleanOffset) : cleanOffset;
   const topicId = topic.info.id;
-  return { slice: { ...slice, ...positions }, topicId, partition, cleanOffset: given };
+  const splitOffset = topic.splitGate?.splitOffset;
+  return { slice: { ...slice, ...positions }, topicId, partition, cleanOffset: given, splitOffset };
 }
 
 interface ValueRequest extends TopicRequest {

@@ -54,6 +54,8 @@ export interface TailResult {
   readonly partition?: number | undefined;
   /** The reader passes it back when it reconnects. */
   readonly cleanOffset: number;
+  /** See `ConsumeResponse.split_offset`. */
+  readonly splitOffset?: number | undefined;
   /** The slices are measured by the request's `sharedMeasure`. */
   readonly isEncodedOnce?: boolean;
 }
@@ -79,7 +81,12 @@ export const TAIL: Operation<TailRequest, TailResult> = {
     const start = await startTail(node, request, context, need);
     const { checkTopic, deletions, list, offset, source } = start;
     const cleanOffset = reportedCleanOffset(request, deletions.cleanOffset);
-    const position = { topicId: topic.info.id, partition: topic.partition?.index, cleanOffset };
+    const position = {
+      topicId: topic.info.id,
+      partition: topic.partition?.index,
+      cleanOffset,
+      splitOffset: topic.splitGate?.splitOffset,
+    };
     if (request.isNewestFirst) {
       const records = topic.select(selectorOf(request, context));
       const slices = newestFirst(records, offset, limits, heartbeatMs, context, (at) =>

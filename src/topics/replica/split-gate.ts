@@ -4,6 +4,7 @@ import { ProglogError } from "../../base/errors.ts";
 import { hasSplit } from "../../base/generations.ts";
 import { grownError, type PartitionOfTopic } from "../records/partitioning.ts";
 import type { PartitionState } from "../state/partition-state.ts";
+import { splitOffsetOf } from "../state/splits.ts";
 
 interface GatedReplica {
   readonly info: { readonly name: string };
@@ -41,6 +42,11 @@ export class SplitGate {
     const generations = this.#replica.partition?.topic.generations;
     return generations?.find((one) => one.isSplit && one.partitionCount > this.#appliedCount)
       ?.partitionCount;
+  }
+
+  /** No record from this offset on was inherited. It is 0 without a split. */
+  get splitOffset(): number {
+    return splitOffsetOf(this.#state.lineage);
   }
 
   /** The offset at which this partition, or its ancestor, was divided when the topic had so many. */

@@ -1102,6 +1102,7 @@ type ConsumeResponse struct {
 	Cursor           string                 `protobuf:"bytes,16,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	AtEnd            bool                   `protobuf:"varint,17,opt,name=at_end,json=atEnd,proto3" json:"at_end,omitempty"`
 	StartCursor      string                 `protobuf:"bytes,18,opt,name=start_cursor,json=startCursor,proto3" json:"start_cursor,omitempty"`
+	SplitOffset      *uint64                `protobuf:"varint,19,opt,name=split_offset,json=splitOffset,proto3,oneof" json:"split_offset,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1211,6 +1212,13 @@ func (x *ConsumeResponse) GetStartCursor() string {
 		return x.StartCursor
 	}
 	return ""
+}
+
+func (x *ConsumeResponse) GetSplitOffset() uint64 {
+	if x != nil && x.SplitOffset != nil {
+		return *x.SplitOffset
+	}
+	return 0
 }
 
 type ConsumeStreamRequest struct {
@@ -1483,6 +1491,7 @@ type ConsumeStreamResponse struct {
 	Cursor            string                 `protobuf:"bytes,16,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	AtEnd             bool                   `protobuf:"varint,17,opt,name=at_end,json=atEnd,proto3" json:"at_end,omitempty"`
 	StartCursor       string                 `protobuf:"bytes,18,opt,name=start_cursor,json=startCursor,proto3" json:"start_cursor,omitempty"`
+	SplitOffset       *uint64                `protobuf:"varint,19,opt,name=split_offset,json=splitOffset,proto3,oneof" json:"split_offset,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1599,6 +1608,13 @@ func (x *ConsumeStreamResponse) GetStartCursor() string {
 		return x.StartCursor
 	}
 	return ""
+}
+
+func (x *ConsumeStreamResponse) GetSplitOffset() uint64 {
+	if x != nil && x.SplitOffset != nil {
+		return *x.SplitOffset
+	}
+	return 0
 }
 
 type GetLatestRequest struct {
@@ -2388,7 +2404,7 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"end_cursor\x18\x13 \x01(\tH\x01R\tendCursor\x12#\n" +
 	"\rone_partition\x18\x14 \x01(\bR\fonePartitionB\a\n" +
 	"\x05startB\x05\n" +
-	"\x03end\"\xba\x03\n" +
+	"\x03end\"\xf3\x03\n" +
 	"\x0fConsumeResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ConsumedRecordR\arecords\x12#\n" +
 	"\rresume_offset\x18\x02 \x01(\x04R\fresumeOffset\x12%\n" +
@@ -2400,10 +2416,12 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\x12filtered_by_prefix\x18\x0f \x01(\bH\x01R\x10filteredByPrefix\x88\x01\x01\x12\x16\n" +
 	"\x06cursor\x18\x10 \x01(\tR\x06cursor\x12\x15\n" +
 	"\x06at_end\x18\x11 \x01(\bR\x05atEnd\x12!\n" +
-	"\fstart_cursor\x18\x12 \x01(\tR\vstartCursorB\f\n" +
+	"\fstart_cursor\x18\x12 \x01(\tR\vstartCursor\x12&\n" +
+	"\fsplit_offset\x18\x13 \x01(\x04H\x02R\vsplitOffset\x88\x01\x01B\f\n" +
 	"\n" +
 	"_partitionB\x15\n" +
-	"\x13_filtered_by_prefix\"\xab\x06\n" +
+	"\x13_filtered_by_prefixB\x0f\n" +
+	"\r_split_offset\"\xab\x06\n" +
 	"\x14ConsumeStreamRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\x06offset\x18\x02 \x01(\x04H\x00R\x06offset\x12#\n" +
@@ -2430,7 +2448,7 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"partitionsB\a\n" +
 	"\x05startB\x05\n" +
 	"\x03endB\r\n" +
-	"\v_end_offset\"\x8a\x04\n" +
+	"\v_end_offset\"\xc3\x04\n" +
 	"\x15ConsumeStreamResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ConsumedRecordR\arecords\x12#\n" +
 	"\rresume_offset\x18\x02 \x01(\x04R\fresumeOffset\x12%\n" +
@@ -2443,10 +2461,12 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\x12filtered_by_prefix\x18\x0f \x01(\bH\x01R\x10filteredByPrefix\x88\x01\x01\x12\x16\n" +
 	"\x06cursor\x18\x10 \x01(\tR\x06cursor\x12\x15\n" +
 	"\x06at_end\x18\x11 \x01(\bR\x05atEnd\x12!\n" +
-	"\fstart_cursor\x18\x12 \x01(\tR\vstartCursorB\f\n" +
+	"\fstart_cursor\x18\x12 \x01(\tR\vstartCursor\x12&\n" +
+	"\fsplit_offset\x18\x13 \x01(\x04H\x02R\vsplitOffset\x88\x01\x01B\f\n" +
 	"\n" +
 	"_partitionB\x15\n" +
-	"\x13_filtered_by_prefix\"\x8e\x02\n" +
+	"\x13_filtered_by_prefixB\x0f\n" +
+	"\r_split_offset\"\x8e\x02\n" +
 	"\x10GetLatestRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04keys\x18\x02 \x03(\fR\x04keys\x12$\n" +

@@ -50,7 +50,7 @@ class BatchRead(Read):
         typed(records, self._codec)
         if self._is_caught_up():
             self._reports_caught_up = False
-        self._reported = list(self._positions)
+        self._reported = self._mark()
         parts = [records[at : at + _RECORDS_MAX] for at in range(0, len(records), _RECORDS_MAX)]
         last = parts.pop() if parts else []
         return [

@@ -17,6 +17,7 @@ type Position = tuple[int, int] | None
 _DIGITS = "0123456789abcdefghijklmnopqrstuvwxyz"
 _PAIR = r"[0-9a-z]{1,11}(?:_[0-9a-z]{1,11})?"
 _CURSOR = re.compile(rf"c(?:(?:{_PAIR})?-){{1,1024}}{_PAIR}")
+_BEFORE_SPLIT = re.compile(r"c-*0[0-9a-z].*-")
 
 
 class Cursor(NamedTuple):
@@ -26,6 +27,9 @@ class Cursor(NamedTuple):
     """Where the partitions without a position start. 0 selects their first records."""
     includes_open: bool = False
     """They start before the transactions that were open then. TIME has a leading zero."""
+    is_before_split: bool = False
+    """A parent may have passed records that its children have yet to deliver. The first OFFSET
+    has a leading zero."""
 
     def extended(self, grown: Layout) -> Cursor:
         """Return the cursor for a topic that has grown. A child continues where its parent was."""
@@ -35,7 +39,7 @@ class Cursor(NamedTuple):
             for at in range(grown.count)
         ]
         time_us = self.time_us if None in self.positions else 0
-        return Cursor(grown.topic_id, positions, time_us, self.includes_open)
+        return self._replace(topic_id=grown.topic_id, positions=positions, time_us=time_us)
 
 
 def format_cursor(cursor: Cursor) -> str:
@@ -43,6 +47,9 @@ def format_cursor(cursor: Cursor) -> str:
     # The position of a single partition always has its clean offset.
     if len(parts) == 1 and parts[0] and "_" not in parts[0]:
         parts[0] += "_0"
+    if cursor.is_before_split and any(parts):
+        first = next(at for at, part in enumerate(parts) if part)
+        parts[first] = f"0{parts[first]}"
     mark = "0" if cursor.includes_open else ""
     time = f"{mark}{_digits(cursor.time_us)}_" if cursor.time_us > 0 and "" in parts else ""
     return f"c{'-'.join(parts)}-{time}{_digits(cursor.topic_id)}"
@@ -54,6 +61,8 @@ class PageCursors:
     def __init__(self, before: Cursor) -> None:
         self.changes: list[tuple[int, Position]] = []
         """For each record, the index of the position that it changes, and the new position."""
+        self.before_split_count = 0
+        """How many of the first records have a cursor with `is_before_split`."""
         self._before = before
         # How many changes the last cursor had, and its positions. The next one usually follows it.
         self._last = (0, before.positions)
@@ -68,7 +77,8 @@ class PageCursors:
         for slot, position in self.changes[count : index + 1]:
             positions[slot] = position
         self._last = (index + 1, positions)
-        return format_cursor(self._before._replace(positions=positions))
+        is_before = index < self.before_split_count
+        return format_cursor(self._before._replace(positions=positions, is_before_split=is_before))
 
 
 def parse_cursor(
@@ -80,7 +90,8 @@ def parse_cursor(
         if last[-1] != 0 and all(n <= COUNT_MAX for part in (*parts, last) for n in part):
             positions = [(part[0], sum(part[1:])) if part else None for part in parts]
             time_us, is_marked = sum(last[:-1]), text.rpartition("-")[2].startswith("0")
-            return Cursor(last[-1], positions, time_us, time_us > 0 and is_marked)
+            is_before_split = _BEFORE_SPLIT.match(text) is not None
+            return Cursor(last[-1], positions, time_us, time_us > 0 and is_marked, is_before_split)
     raise ValueError(f"{expected}, not {text[:40]!r}")
 
 
@@ -101,11 +112,12 @@ def cursor_covers(cursor: str, record: Positioned) -> bool:
     """
     if not isinstance(cursor, str):
         raise TypeError(f"cursor must be a str, not {type(cursor).__name__}")
-    positions = parse_cursor(cursor, "cursor must be the whole cursor of a read").positions
+    parsed = parse_cursor(cursor, "cursor must be the whole cursor of a read")
     offset = to_count(record.offset, "the offset of a committed record")
     at = record.partition or 0
-    position = positions[at] if at < len(positions) else None
-    return position is not None and position[0] > offset
+    # A split may have given the record to any later partition.
+    holders = parsed.positions[at : None if parsed.is_before_split else at + 1]
+    return bool(holders) and all(one is not None and one[0] > offset for one in holders)
 
 
 # Successive cursors differ in one of up to 1,024 positions.

@@ -61,6 +61,8 @@ class _Feed:
     end: int | None = None
     first_end: int | None = None
     """The high watermark of its first response, or 0 if it begins there."""
+    split_offset: int = 0
+    is_past_split: bool = False
     records: deque[ConsumedRecord] = field(default_factory=deque)
     is_behind: bool = True
     is_done: bool = False
@@ -127,9 +129,10 @@ class Read(Source):
         self._reached: set[int] = set()
         self._topic_id = 0
         self._time_us = 0
-        self._includes_open = self._has_grown = False
+        self._includes_open = self._has_grown = self._is_before_split = False
+        self._past_split_count = 0
         self._positions: list[Position] = [None]
-        self._reported: list[Position] = []
+        self._reported: Cursor | None = None
         self._awaited: set[_Feed] = set()
         self._failure: Exception | None = None
         self._changed = asyncio.Event()
@@ -178,7 +181,7 @@ class Read(Source):
                 if not self._awaited and not any(map(self._is_needed, self._feeds)):
                     if has_records:
                         return self._merge()
-                    if self._reports_moves and self._positions != self._reported:
+                    if self._reports_moves and self._mark() != self._reported:
                         return MOVED
                 if not has_records and all(feed.is_done for feed in self._feeds):
                     return []
@@ -195,8 +198,8 @@ class Read(Source):
         """Whether the partition may have an earlier record of a key that another one has.
 
         A follower that has caught up needs none: a key then moves only when the topic grows.
-        After a split, a parent must not pass the records that a child has yet to deliver, or the
-        cursor would seem to cover their appends.
+        After a split, the cursors of later records could otherwise be before that split, and would
+        then not cover those records.
         """
         if (self._selection.is_by_key and not self._has_grown) or feed.records or feed.is_done:
             return False
@@ -259,6 +262,7 @@ class Read(Source):
         layout.check(only or 0)
         self._topic_id, self._time_us = cursor.topic_id, cursor.time_us
         self._positions, self._includes_open = list(cursor.positions), cursor.includes_open
+        self._is_before_split, self._past_split_count = cursor.is_before_split, 0
         numbers = range(layout.count) if only is None else [only]
         self._feeds = [self._feed(layout, number) for number in numbers]
 
@@ -317,7 +321,8 @@ class Read(Source):
         return {**start, "include_open_transactions": self._includes_open}, 0
 
     def _mark(self) -> Cursor:
-        return Cursor(self._topic_id, tuple(self._positions), self._time_us, self._includes_open)
+        flags = self._includes_open, self._is_before_split
+        return Cursor(self._topic_id, tuple(self._positions), self._time_us, *flags)
 
     async def _first_call(self, request: ConsumeRequest) -> ConsumeResponse:
         is_endless = self.follows and self._transport.waits_for_server
@@ -408,7 +413,10 @@ class Read(Source):
         feed.clean_offset = response.clean_offset or feed.clean_offset
         feed.is_behind = not feed.is_done and (not self.follows or resume < response.high_watermark)
         feed.outage = None
-        self._move(feed, feed.records[0].offset if feed.records else resume, feed.clean_offset)
+        feed.split_offset = response.split_offset
+        offset = feed.records[0].offset if feed.records else resume
+        self._move(feed, offset, feed.clean_offset)
+        self._note_split(feed, offset)
         end = response.high_watermark if feed.end is None else feed.end
         feed.first_end = end if feed.first_end is None else feed.first_end
         self._first_ends.setdefault(feed.partition, end)
@@ -421,6 +429,14 @@ class Read(Source):
         offset = feed.records[0].offset if feed.records else feed.start["offset"]
         if offset >= self._first_ends[feed.partition] or (feed.is_done and not feed.records):
             self._reached.add(feed.partition)
+
+    def _note_split(self, feed: _Feed, offset: int) -> None:
+        """Mark the cursor until every partition has been read up to its split."""
+        if not feed.is_past_split and offset >= feed.split_offset:
+            feed.is_past_split = True
+            self._past_split_count += 1
+        has_split = self._is_before_split or (feed.split_offset > 0 and len(self._feeds) > 1)
+        self._is_before_split = has_split and self._past_split_count < len(self._feeds)
 
     def _is_caught_up(self) -> bool:
         return self._reports_caught_up and len(self._reached) == len(self._feeds)
@@ -446,6 +462,9 @@ class Read(Source):
             self._positions[slot] = position
             changes.append((slot, position))
             page.append(Record(message, partition, cursor_at, len(page)))
+            if self._is_before_split:
+                self._note_split(feed, offset)
+                cursors.before_split_count += self._is_before_split
             if not feed.records:
                 self._move(feed, feed.start["offset"], feed.clean_offset)
             if self._reports_caught_up:

@@ -191,7 +191,7 @@ class ConsumeRequest(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., wait: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: _Optional[bool] = ..., key_is_prefix: _Optional[bool] = ..., require_uncompacted: _Optional[bool] = ..., cursor: _Optional[str] = ..., end_time_unix_us: _Optional[int] = ..., end_cursor: _Optional[str] = ..., one_partition: _Optional[bool] = ...) -> None: ...
 
 class ConsumeResponse(_message.Message):
-    __slots__ = ("records", "resume_offset", "high_watermark", "topic_id", "filtered", "clean_offset", "partition", "filtered_by_prefix", "cursor", "at_end", "start_cursor")
+    __slots__ = ("records", "resume_offset", "high_watermark", "topic_id", "filtered", "clean_offset", "partition", "filtered_by_prefix", "cursor", "at_end", "start_cursor", "split_offset")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     RESUME_OFFSET_FIELD_NUMBER: _ClassVar[int]
     HIGH_WATERMARK_FIELD_NUMBER: _ClassVar[int]
@@ -203,6 +203,7 @@ class ConsumeResponse(_message.Message):
     CURSOR_FIELD_NUMBER: _ClassVar[int]
     AT_END_FIELD_NUMBER: _ClassVar[int]
     START_CURSOR_FIELD_NUMBER: _ClassVar[int]
+    SPLIT_OFFSET_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[_record_pb2.ConsumedRecord]
     resume_offset: int
     high_watermark: int
@@ -214,7 +215,8 @@ class ConsumeResponse(_message.Message):
     cursor: str
     at_end: bool
     start_cursor: str
-    def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., resume_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., topic_id: _Optional[int] = ..., filtered: _Optional[bool] = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ..., filtered_by_prefix: _Optional[bool] = ..., cursor: _Optional[str] = ..., at_end: _Optional[bool] = ..., start_cursor: _Optional[str] = ...) -> None: ...
+    split_offset: int
+    def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., resume_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., topic_id: _Optional[int] = ..., filtered: _Optional[bool] = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ..., filtered_by_prefix: _Optional[bool] = ..., cursor: _Optional[str] = ..., at_end: _Optional[bool] = ..., start_cursor: _Optional[str] = ..., split_offset: _Optional[int] = ...) -> None: ...
 
 class ConsumeStreamRequest(_message.Message):
     __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "end_offset", "heartbeat_interval", "key", "direction", "clean_offset", "include_open_transactions", "key_is_prefix", "require_uncompacted", "cursor", "end_time_unix_us", "end_cursor", "one_partition", "partitions")
@@ -259,7 +261,7 @@ class ConsumeStreamRequest(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., end_offset: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: _Optional[bool] = ..., key_is_prefix: _Optional[bool] = ..., require_uncompacted: _Optional[bool] = ..., cursor: _Optional[str] = ..., end_time_unix_us: _Optional[int] = ..., end_cursor: _Optional[str] = ..., one_partition: _Optional[bool] = ..., partitions: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class ConsumeStreamResponse(_message.Message):
-    __slots__ = ("records", "resume_offset", "high_watermark", "topic_id", "heartbeat_interval", "filtered", "clean_offset", "partition", "filtered_by_prefix", "cursor", "at_end", "start_cursor")
+    __slots__ = ("records", "resume_offset", "high_watermark", "topic_id", "heartbeat_interval", "filtered", "clean_offset", "partition", "filtered_by_prefix", "cursor", "at_end", "start_cursor", "split_offset")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     RESUME_OFFSET_FIELD_NUMBER: _ClassVar[int]
     HIGH_WATERMARK_FIELD_NUMBER: _ClassVar[int]
@@ -272,6 +274,7 @@ class ConsumeStreamResponse(_message.Message):
     CURSOR_FIELD_NUMBER: _ClassVar[int]
     AT_END_FIELD_NUMBER: _ClassVar[int]
     START_CURSOR_FIELD_NUMBER: _ClassVar[int]
+    SPLIT_OFFSET_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[_record_pb2.ConsumedRecord]
     resume_offset: int
     high_watermark: int
@@ -284,7 +287,8 @@ class ConsumeStreamResponse(_message.Message):
     cursor: str
     at_end: bool
     start_cursor: str
-    def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., resume_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., topic_id: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., filtered: _Optional[bool] = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ..., filtered_by_prefix: _Optional[bool] = ..., cursor: _Optional[str] = ..., at_end: _Optional[bool] = ..., start_cursor: _Optional[str] = ...) -> None: ...
+    split_offset: int
+    def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., resume_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., topic_id: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., filtered: _Optional[bool] = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ..., filtered_by_prefix: _Optional[bool] = ..., cursor: _Optional[str] = ..., at_end: _Optional[bool] = ..., start_cursor: _Optional[str] = ..., split_offset: _Optional[int] = ...) -> None: ...
 
 class GetLatestRequest(_message.Message):
     __slots__ = ("topic", "keys", "read_offset", "consistency", "topic_id", "max_bytes", "one_partition")

@@ -223,6 +223,16 @@ export const COMMANDS: readonly Scenario[] = [
     ],
   },
   {
+    name: "commands: a cursor that is before a split covers what all later partitions have passed",
+    topic: { partitions: 2, partitioning: "client" },
+    steps: commit(
+      "split",
+      { stage: ["1", "2"].map((value) => ({ ...TOPIC, record: { value }, partition: 0 })) },
+      { ok: { staged: [{ isCovered: true }, { isCovered: false }] } },
+      { cursor: "c05-1-7" },
+    ),
+  },
+  {
     name: "commands: after a lost response, only the positions of keys that were read are known",
     connect: { direct: false },
     steps: [

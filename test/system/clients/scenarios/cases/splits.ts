@@ -25,6 +25,9 @@ const split = (total: number): Step => ({
 /** The runner's own connection does not pass the proxy. */
 const splitAside = (total: number): Step => ({ admin: "addPartitions", args: ["$topic", total] });
 
+/** The cursor of a read that has not reached the split in all partitions. */
+const BEFORE_SPLIT = { matches: "^c-*0[0-9a-z]" };
+
 const READERS: Scenario = {
   name: "splits: tails, saved cursors and pages continue without a gap or a repeat",
   steps: [
@@ -40,6 +43,16 @@ const READERS: Scenario = {
     { op: "appendAll", records: BETWEEN },
     { receive: "tail", byKey: BETWEEN },
     { op: "read", as: "second", byKey: [...BEFORE, ...BETWEEN] },
+    { op: "read", limit: 1, events: [{ record: { cursor: BEFORE_SPLIT } }] },
+    {
+      op: "read",
+      from: { cursor: "$second.events.0.record.cursor" },
+      events: [
+        { record: { cursor: BEFORE_SPLIT } },
+        ...Array(29).fill({ record: {} }),
+        { record: { cursor: { not: BEFORE_SPLIT } } },
+      ],
+    },
     { op: "read", key: MOVING, limit: 1, as: "ofKey" },
     { op: "readBatches", partition: 0, as: "ofParent" },
     split(4),
