@@ -20,7 +20,7 @@ import type { AppendRequest } from "./append.ts";
 import { checkOnce, deletedByBatch, itemBytesOf, meterAppend, useOfBatch } from "./append.ts";
 import { partitionOfBatch } from "./append-partition.ts";
 import { auditDeletions } from "./deleted-keys.ts";
-import { answerRetry, type BatchPlace, placeOfBatch } from "./earlier-layouts.ts";
+import { answerRetry, type BatchPlace, errorOfStream, placeOfBatch } from "./earlier-layouts.ts";
 import { appendAtLeader, readsFirst } from "./leader-append.ts";
 
 /** What one stream may have in flight while another caller appends. It is about as much work as single requests may be. */
@@ -256,7 +256,13 @@ export class AppendPipeline {
     if (caller !== undefined) this.#release ??= server.guard?.turns.occupy(caller);
     if (meter !== undefined) meterAppend(batch, meter);
     const refuse = (thrown: unknown) => {
-      entry.refusal = { thrown: numbered(thrown, number) };
+      const address = {
+        topic: this.#topicName,
+        ...(this.#routedIn && { routedIn: this.#routedIn }),
+      };
+      entry.refusal = {
+        thrown: numbered(errorOfStream(this.#node, address, batch, thrown), number),
+      };
       this.#decided();
       this.#stop();
     };
