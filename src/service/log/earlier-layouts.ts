@@ -30,14 +30,11 @@ export function earlierGenerationOf(
 
 /** Whether the batch means the same in the partitions that its keys have now. */
 export function followsSplits(batch: Batch, { generations }: PartitionedTopic): boolean {
-  return hasSplit(generations) && isPortable(batch);
+  const { expectedNextOffset, fencingToken, producer } = batch;
+  return hasSplit(generations) && (producer ?? fencingToken ?? expectedNextOffset) === undefined;
 }
 
-function isPortable({ expectedNextOffset, fencingToken, producer }: Batch): boolean {
-  return (producer ?? fencingToken ?? expectedNextOffset) === undefined;
-}
-
-/** Makes the refusal of a batch retryable if a new stream would route it by the partitions that the topic has now. */
+/** Makes the refusal of a batch retryable if a new stream would route it by the partitions of a split. */
 export function errorOfStream(
   { view }: NodeSource,
   { routedIn, topic: name }: Pick<TopicRequest, "routedIn" | "topic">,
@@ -48,7 +45,12 @@ export function errorOfStream(
     return thrown;
   const topic = routedIn?.name ?? name;
   const grown = topic === topicOfName(name) ? view.partitioned(topic) : undefined;
-  if (grown === undefined || grown.id === routedIn?.id || batch.topicId || !isPortable(batch))
+  if (
+    grown === undefined ||
+    grown.id === routedIn?.id ||
+    batch.topicId ||
+    !followsSplits(batch, grown)
+  )
     return thrown;
   const message = `Cannot continue the stream to topic "${topic}": it has grown to ${grown.partitionCount} partitions. Send the unacknowledged batches in a new stream`;
   return new ProglogError("NOT_LEADER", message, {

@@ -110,35 +110,6 @@ for (const partitioning of [Partitioning.KEY, Partitioning.CLIENT]) {
       assert.deepEqual(again, first);
     }));
 
-  test(`a stream that names its topic can be retried after a growth ${kind}`, () =>
-    simulated(4, 3, async (world) => {
-      const { log, topics } = world.rpc;
-      await topics.createTopic({ topic: "t" });
-      const messageOf = (id: string) => ({
-        batches: [{ topic: "t", records: [recordOf(keyOf(3, 4), id)], recordOptions: [{ id }] }],
-      });
-      for (const partitions of [2, 4]) {
-        const grown = Promise.withResolvers<void>();
-        const input = (async function* () {
-          yield messageOf(`before ${partitions}`);
-          await grown.promise;
-          yield messageOf(`after ${partitions}`);
-        })();
-        const responses = log.produceStream(input)[Symbol.asyncIterator]();
-        await responses.next();
-        await topics.addPartitions({ topic: "t", partitions, partitioning });
-        grown.resolve();
-        await assert.rejects(responses.next(), (thrown) => failureOf(thrown).isRetryable);
-        const retry = (async function* () {
-          yield messageOf(`before ${partitions}`);
-          yield messageOf(`after ${partitions}`);
-        })();
-        await Array.fromAsync(log.produceStream(retry));
-        await world.sleep(10_000);
-      }
-      assert.deepEqual(await valuesOf(world, "t"), ["before 2", "after 2", "before 4", "after 4"]);
-    }));
-
   test(`a stream of a topic's only partition gets its first responses after a growth ${kind}`, () =>
     simulated(2, 3, async (world) => {
       const { log, topics } = world.rpc;
@@ -175,6 +146,35 @@ for (const partitioning of [Partitioning.KEY, Partitioning.CLIENT]) {
       assert.deepEqual(await valuesOf(world, "t"), ["0", "1"]);
     }));
 }
+
+test("a stream that names its topic can be retried after a split", () =>
+  simulated(4, 3, async (world) => {
+    const { log, topics } = world.rpc;
+    await topics.createTopic({ topic: "t" });
+    const messageOf = (id: string) => ({
+      batches: [{ topic: "t", records: [recordOf(keyOf(3, 4), id)], recordOptions: [{ id }] }],
+    });
+    for (const partitions of [2, 4]) {
+      const grown = Promise.withResolvers<void>();
+      const input = (async function* () {
+        yield messageOf(`before ${partitions}`);
+        await grown.promise;
+        yield messageOf(`after ${partitions}`);
+      })();
+      const responses = log.produceStream(input)[Symbol.asyncIterator]();
+      await responses.next();
+      await topics.addPartitions({ topic: "t", partitions });
+      grown.resolve();
+      await assert.rejects(responses.next(), (thrown) => failureOf(thrown).isRetryable);
+      const retry = (async function* () {
+        yield messageOf(`before ${partitions}`);
+        yield messageOf(`after ${partitions}`);
+      })();
+      await Array.fromAsync(log.produceStream(retry));
+      await world.sleep(10_000);
+    }
+    assert.deepEqual(await valuesOf(world, "t"), ["before 2", "after 2", "before 4", "after 4"]);
+  }));
 
 test("appends, look-ups and changes that name the topic notice nothing of a split", () =>
   simulated(3, 3, async (world) => {
