@@ -170,8 +170,9 @@ test("a stream that names its topic can be retried after a split", () =>
         yield messageOf(`before ${partitions}`);
         yield messageOf(`after ${partitions}`);
       })();
-      await Array.fromAsync(log.produceStream(retry));
-      await world.sleep(10_000);
+      for await (const { acknowledgements } of log.produceStream(retry))
+        assert.ok(acknowledgements.length > 0);
+      if (partitions === 2) await world.sleep(10_000);
     }
     assert.deepEqual(await valuesOf(world, "t"), ["before 2", "after 2", "before 4", "after 4"]);
   }));
