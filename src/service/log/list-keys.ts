@@ -155,7 +155,9 @@ export const LIST_KEYS: Operation<ListKeysRequest, ListKeysResult> = {
       part: part + Number(isPartDone),
       topicId: topic.info.id,
       partition,
-      cleanOffset: isLive ? cleanOffsetOfList(isComplete ? slice : undefined, firstOffset) : 0,
+      cleanOffset: isLive
+        ? cleanOffsetOfList(topic, isComplete ? slice : undefined, firstOffset)
+        : 0,
       keepsHistory: topic.info.effectiveSettings.eraseDeletedKeys === ERASE_OFF,
     };
   },

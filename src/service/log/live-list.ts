@@ -5,16 +5,19 @@
  * records, and fails when the topic's first offset passes it. The bound travels in `clean_offset`, which a reader that started
  * at a list needs for nothing else:
  *
- *     2^52 + 2 * bound + (1 if a search might raise the bound)
+ *     2^52 + 2^48 * splits + 2 * bound + (1 if a search might raise the bound)
+ *
+ * A split also takes keys from a partition without a tombstone, so the value says how often the topic had been split (ADR 109).
  */
 
 import { fallBackTo } from "../../base/bugs.ts";
 import { elementAt, ProglogError } from "../../base/errors.ts";
+import { hasSplit } from "../../base/generations.ts";
 import type { Partition } from "../../topics/topics.ts";
 import type { Selection } from "./selection.ts";
 import type { RecordSlice } from "./slices.ts";
 
-const LIST_BASE = 2 ** 52;
+const [LIST_BASE, SPLIT_UNIT] = [2 ** 52, 2 ** 48];
 
 /**
  * A search costs up to one step for each offset above the bound. If there are more offsets than this, a busy reader searches only
@@ -28,21 +31,32 @@ export function isOfList(cleanOffset: number): boolean {
 }
 
 /** @param page the first page of a list, if it is the only one @param firstOffset of the topic, before the first page was read */
-export function cleanOffsetOfList(page: RecordSlice | undefined, firstOffset: number): number {
-  if (page === undefined) return encode(firstOffset, false);
+export function cleanOffsetOfList(
+  topic: Partition,
+  page: RecordSlice | undefined,
+  firstOffset: number,
+): number {
+  if (page === undefined) return encode(baseOf(topic), firstOffset, false);
   const offsets = page.runs.map(({ run }) => elementAt(run.offsets, 0));
-  return encode(Math.min(page.highWatermark, ...offsets), true);
+  return encode(baseOf(topic), Math.min(page.highWatermark, ...offsets), true);
+}
+
+/** The least value of a list that is made now. */
+function baseOf({ partition }: Partition): number {
+  const { generations = [] } = partition?.topic ?? {};
+  return LIST_BASE + (hasSplit(generations) ? SPLIT_UNIT * (generations.length - 1) : 0);
 }
 
 /** @param keptFrom no listed record is below this offset @param isExact a search would not find a higher one */
-function encode(keptFrom: number, isExact: boolean): number {
-  return LIST_BASE + 2 * keptFrom + Number(!isExact);
+function encode(base: number, keptFrom: number, isExact: boolean): number {
+  return base + 2 * keptFrom + Number(!isExact);
 }
 
 /** Follows a read that continues a list. */
 export class LiveList {
   readonly #topic: Partition;
   readonly #prefix: Uint8Array;
+  readonly #base: number;
   /** The reader has got the records below this offset. */
   #offset: number;
   #keptFrom: number;
@@ -53,6 +67,11 @@ export class LiveList {
     const { cleanOffset, isNewestFirst, isPrefix, key } = selection;
     if (!isOfList(cleanOffset) || isNewestFirst || (key.length > 0 && !isPrefix)) return undefined;
     const list = new LiveList(topic, selection, offset);
+    // A reader that knows the topic's present ID follows the keys into the other partitions.
+    const isOfTopic =
+      selection.routedIn !== undefined || selection.topicId === topic.partition?.topic.id;
+    if (cleanOffset < list.#base && !isOfTopic)
+      throw list.#missed("it has been split, and listed keys may now be in other partitions");
     list.check();
     return list;
   }
@@ -60,22 +79,29 @@ export class LiveList {
   private constructor(topic: Partition, { cleanOffset, key }: Selection, offset: number) {
     this.#topic = topic;
     this.#prefix = key;
+    this.#base = baseOf(topic);
     this.#offset = offset;
-    this.#keptFrom = Math.floor((cleanOffset - LIST_BASE) / 2);
+    this.#keptFrom = Math.floor((cleanOffset % SPLIT_UNIT) / 2);
     this.#isExact = cleanOffset % 2 === 0;
   }
 
   /** @throws DELETIONS_MISSED */
   check(): void {
-    const offset = this.#offset;
     // The read itself fails if a record is removed that it has yet to return.
-    if (this.#keptFrom >= offset) return;
-    const { firstOffset, nextOffset } = this.#topic.status();
+    if (this.#keptFrom >= this.#offset) return;
+    const { firstOffset } = this.#topic.status();
     if (firstOffset <= this.#keptFrom) return;
-    throw new ProglogError(
+    throw this.#missed(
+      `the records below offset ${firstOffset} have been removed, and listed keys may be gone with them`,
+    );
+  }
+
+  #missed(why: string): ProglogError {
+    const { firstOffset, nextOffset } = this.#topic.status();
+    return new ProglogError(
       "DELETIONS_MISSED",
-      `Cannot keep the list of topic "${this.#topic.info.name}" current: the records below offset ${firstOffset} have been removed, and listed keys may be gone with them; list the keys again`,
-      { metadata: { offset, firstOffset, nextOffset } },
+      `Cannot keep the list of topic "${this.#topic.info.name}" current: ${why}; list the keys again`,
+      { metadata: { offset: this.#offset, firstOffset, nextOffset } },
     );
   }
 
@@ -89,7 +115,7 @@ export class LiveList {
     const mayRaise = !this.#isExact && this.#keptFrom < resumeOffset;
     if (mayRaise && (recordCount === 0 || this.#isSearchDue(from))) await this.#raiseBound();
     this.check();
-    return { ...slice, cleanOffset: encode(this.#keptFrom, this.#isExact) };
+    return { ...slice, cleanOffset: encode(this.#base, this.#keptFrom, this.#isExact) };
   }
 
   /** Whether the reader should wait for a search before it gets the records from `from` on. */

@@ -207,3 +207,25 @@ test("an HTTP stream keeps its producers, its ETag, its readers and its deadline
       names,
     );
   }));
+
+test("the list of one partition cannot be kept current across a split, but a new list can", () =>
+  withTopic(7, async (world) => {
+    const { log } = world.rpc;
+    const listOf = async (name: string) => {
+      const { cursor, readOffset, cleanOffset, topicId } = await log.listKeys({ topic: name });
+      const start = { case: "offset", value: readOffset } as const;
+      return [
+        () => log.consume({ topic: name, cursor }),
+        () => log.consume({ topic: name, start, cleanOffset, topicId }),
+      ] as const;
+    };
+    await append(world, 0);
+    await split(world, 2);
+    const [[ofWhole], earlier] = [await listOf(topic), await listOf(`${topic}~0`)];
+    await split(world, 4);
+    for (const resume of earlier) await failsWith(resume(), "DELETIONS_MISSED", /split/);
+    // Nothing was appended, so this list ends at the same offset.
+    for (const resume of await listOf(`${topic}~0`)) assert.deepEqual(namesIn(await resume()), []);
+    await append(world, 1);
+    assertSame(namesIn(await ofWhole()), round(1));
+  }));
