@@ -19,10 +19,12 @@ function orderedGroupsOf({ machine }: LocalReplica) {
   );
 }
 
-/** The name of a consumer group that orders by key, and that has unfinished jobs or blocking dead letters in this partition. */
+/** The name of a consumer group that orders by key, and that has unfinished or delayed jobs, or blocking dead letters, in this partition. */
 export async function findOrderedBacklog(replica: LocalReplica, caller: Abortable) {
   await replica.handle.confirm({ caller });
   return orderedGroupsOf(replica).find(({ state }) => {
+    // It would become due here, and could run at the same time as a job of its key in a new partition.
+    if (replica.machine.state.delays.waiting.count > 0) return true;
     const blocks = state.settings.continuesPastDeadLetters === 0;
     if (blocks && listDeadLetters(state, 0, 1).length > 0) return true;
     return lagOf(state, replica.machine.state).lagRecords > 0;
@@ -48,7 +50,7 @@ export async function checkNoOrderedBacklog(
     throw new ProglogError(
       "SETTING_INVALID",
       `Cannot add partitions to topic "${topic}": its consumer group "${group}" orders by key and has unfinished jobs in "${name}", which later jobs would overtake. ` +
-        `Stop the producers until the group has no lag and no dead letters, or delete the group${split}`,
+        `Stop the producers until the group has no lag, delayed jobs or dead letters, or delete the group${split}`,
       { metadata: { field: "partitions", partitionCount: partitions.length, group } },
     );
   });

@@ -194,4 +194,10 @@ test("a topic does not grow by client while a group that orders by key has a bac
     await grow(world);
     stop.abort();
     await working;
+    const delayed = { topic: "locks~1", records: [{ key: KEY }] };
+    await log.produce({
+      ...delayed,
+      recordOptions: [{ due: { case: "delay", value: { seconds: 600n } } }],
+    });
+    await failsWith(grow(world, 9), "SETTING_INVALID", /"billing"/);
   }));
