@@ -28,6 +28,28 @@ export const UPGRADE_STEPS: readonly UpgradeStep[] = [
     to: "",
     upgradeNote: "Dead letters no longer expire with a queue's retention.",
   },
+  // These topics grow while a job is unfinished. None of the scenarios depends on the order of a key.
+  ...(
+    [
+      ["growth", /(?<=group: \{ )(?=lease: "1h")/, 'order: "none", '],
+      [
+        "transactions",
+        /(?<=a growth does not",\s+output: \{\},\s+group: )UNTIMED/,
+        '{ ...UNTIMED, order: "none" }',
+      ],
+      [
+        "workers",
+        /(?<=the growth of its topic, and a restore after that",\s+group: )\{\}/,
+        '{ order: "none" }',
+      ],
+    ] as const
+  ).map(([name, from, to]) => ({
+    file: `test/system/clients/scenarios/cases/${name}.ts`,
+    from,
+    to,
+    upgradeNote:
+      "A topic that is partitioned by client does not grow while a consumer group that orders by key has unfinished jobs.",
+  })),
 ];
 
 /** @param dir has files of the previous release */
