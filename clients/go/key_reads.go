@@ -43,17 +43,17 @@ func (s keyState) place() *Topic {
 // keyReader reads keys for a transaction.
 type keyReader interface {
 	// states gives a state for each key, or in a topic that is partitioned by client for each key in each partition.
-	// Only the one with the key's latest record then has a last record.
-	states(ctx context.Context, topic *Topic, keys [][]byte) ([]keyState, *Error)
+	// Only the one with the key's latest record then has a last record. isPart means that the library has chosen the
+	// partition, and covers the others itself.
+	states(ctx context.Context, topic *Topic, keys [][]byte, isPart bool) ([]keyState, *Error)
 	// history reads the records of a key in one partition, from an offset on.
 	history(ctx context.Context, topic *Topic, key []byte, from uint64) ([]*StoredRecord, keyState, *Error)
 }
 
 type serverReader struct{}
 
-func (serverReader) states(ctx context.Context, topic *Topic, keys [][]byte) (states []keyState, _ *Error) {
-	// The commit checks whether another partition has the key.
-	found, err := topic.lookUp(ctx, keys, topic.partition != anyPartition)
+func (serverReader) states(ctx context.Context, topic *Topic, keys [][]byte, isPart bool) (states []keyState, _ *Error) {
+	found, err := topic.lookUp(ctx, keys, isPart)
 	for _, s := range found.snapshots {
 		for _, at := range s.numbers {
 			state := s.keyState
@@ -74,7 +74,8 @@ func (serverReader) history(
 	defer done()
 	request := &pb.ConsumeRequest{
 		Key: key, MaxRecords: pageRecordsMax, Consistency: pb.ReadConsistency_READ_CONSISTENCY_LINEARIZABLE,
-		Start: &pb.ConsumeRequest_Offset{Offset: from}, RequireUncompacted: true, OnePartition: true,
+		Start: &pb.ConsumeRequest_Offset{Offset: from}, RequireUncompacted: true,
+		OnePartition: topic.partition == anyPartition,
 	}
 	retrier := &retrier{client: topic.client}
 	var page *pb.ConsumeResponse
@@ -111,7 +112,7 @@ func (serverReader) history(
 // givenReader has the records of each topic that a test has given.
 type givenReader map[string][]*StoredRecord
 
-func (r givenReader) states(ctx context.Context, topic *Topic, keys [][]byte) (states []keyState, _ *Error) {
+func (r givenReader) states(ctx context.Context, topic *Topic, keys [][]byte, _ bool) (states []keyState, _ *Error) {
 	for _, key := range keys {
 		_, state, _ := r.history(ctx, topic, key, 0)
 		states = append(states, state)

@@ -131,7 +131,7 @@ func (t *Topic) Transact(
 	}
 	conflicts := conflictTimeout{}
 	for {
-		found, err := t.lookUp(ctx, owned, true)
+		found, err := t.lookUp(ctx, owned, t.partition == anyPartition)
 		if layout := layoutOf(err); layout != nil {
 			return nil, layout.required(t.name, "run Transact")
 		} else if err != nil {

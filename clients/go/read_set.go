@@ -111,7 +111,7 @@ func (s *readSet) homeOf(topic *Topic, key []byte) *Topic {
 
 // read returns the states of each key.
 func (s *readSet) read(ctx context.Context, topic *Topic, keys ...[]byte) (map[string][]keyState, *Error) {
-	states, err := s.reader().states(ctx, topic, keys)
+	states, err := s.reader().states(ctx, topic, keys, false)
 	found := map[string][]keyState{}
 	for _, state := range states {
 		found[state.key] = append(found[state.key], state)
@@ -128,11 +128,11 @@ func (s *readSet) history(ctx context.Context, topic *Topic, key []byte, from ui
 	// One look-up of all partitions would not show whether several have the key.
 	var states []keyState
 	for partition := range layout.count {
-		found, err := s.read(ctx, topic.Partition(partition), key)
-		if err != nil {
+		found, err := s.reader().states(ctx, topic.Partition(partition), [][]byte{key}, true)
+		if err := s.note(ctx, err, found...); err != nil {
 			return nil, err
 		}
-		states = append(states, found[string(key)]...)
+		states = append(states, found...)
 	}
 	last, err := soleRecordOf(states)
 	if err != nil {
@@ -163,7 +163,7 @@ func (s *readSet) renew(ctx context.Context) bool {
 		for at, state := range states {
 			keys[at] = []byte(state.key)
 		}
-		present, err := s.reader().states(ctx, states[0].place(), keys)
+		present, err := s.reader().states(ctx, states[0].place(), keys, true)
 		if err != nil {
 			return false
 		}

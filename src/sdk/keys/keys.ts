@@ -77,7 +77,15 @@ async function decideAndAppend(
   if (typeof decide !== "function") throw wrongKind(decide, "the callback", "a function");
   if (keys.length === 0) throw new TypeError("Cannot run transact: expected at least one key");
   const timeout = new ConflictTimeout(sender.calls.clock, sender.timeoutMs);
-  const lookUp = { name, partition: options.partition, signal, onePartition: true } as const;
+  const isNamed = options.partition !== undefined;
+  // With a named partition, `onePartition` would only keep the server from checking the others.
+  const needsOne = !isNamed && topicOfName(name) === name;
+  const lookUp = {
+    name,
+    partition: options.partition,
+    signal,
+    ...(needsOne && { onePartition: true as const }),
+  };
   for (;;) {
     const found = await readLatest(sender, lookUp, keys).catch((error: LogError) => {
       if (error?.reason !== "PARTITION_REQUIRED") throw error;
@@ -100,7 +108,6 @@ async function decideAndAppend(
       return { bytes: encodeParts(parts), options: encodeOptions(parts.options) };
     });
     const batch = concat([...encoded.map(({ bytes }) => bytes), optionFields(encoded)]);
-    const isNamed = options.partition !== undefined;
     const target =
       partition === undefined || topicOfName(name) !== name
         ? sender

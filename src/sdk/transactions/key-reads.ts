@@ -17,6 +17,8 @@ export interface Source {
   readonly name: string;
   readonly partition?: number | undefined;
   readonly signal: AbortSignal;
+  /** The library has chosen the partition, and covers the others itself. */
+  readonly onePartition?: true;
 }
 
 /** What a read has found out about a key in one partition. */
@@ -32,9 +34,7 @@ export interface KeyState extends Condition {
  * only the one with the newest record has `last`.
  */
 export async function readStates(source: Source, keys: readonly Uint8Array[]): Promise<KeyState[]> {
-  // The commit checks whether another partition has the key.
-  const lookUp = { ...source, ...(namesPartition(source) && { onePartition: true as const }) };
-  const found = await readLatest(source.log, lookUp, keys);
+  const found = await readLatest(source.log, source, keys);
   return found.flatMap(({ record, snapshots }, at) =>
     snapshots.map(({ partition, topicId, readOffset }) => ({
       name: nameOf(source, partition),

@@ -22,6 +22,8 @@ class Source(NamedTuple):
     reader: Keys
     topic: str
     partition: int | None
+    is_part: bool = False
+    """The library has chosen the partition, and covers the others itself."""
 
 
 class KeyState(NamedTuple):
@@ -49,8 +51,7 @@ class ServerReads:
 
         Only the one with the key's latest record then has a last record.
         """
-        # The commit checks whether another partition has the key.
-        found = await source.reader.look_up(keys, source.partition, source.partition is not None)
+        found = await source.reader.look_up(keys, source.partition, source.is_part)
         is_spread = len({one.partition for one in found.snapshots}) > 1
         states = []
         for partition, topic_id, offset, numbers in found.snapshots:
@@ -73,6 +74,7 @@ class ServerReads:
             max_records=_PAGE_RECORDS_MAX,
         )
         request.offset, request.require_uncompacted = start, True
+        request.one_partition = source.partition is None
 
         async def consume(name: str) -> ConsumeResponse:
             request.topic = name

@@ -68,7 +68,7 @@ class Keys:
 
     async def begin(self, keys: Sequence[bytes], partition: int | None) -> Lookup:
         try:
-            return await self.look_up(keys, partition, is_one_partition=True)
+            return await self.look_up(keys, partition, is_one_partition=partition is None)
         except LogError as error:
             raise Layout.of(self._topic, error).required("run transact") from None
 

@@ -49,7 +49,8 @@ class ReadSet:
         states: list[KeyState] = []
         # One look-up of all partitions would not show whether several have the key.
         for partition in range(count):
-            states += (await self._read(source._replace(partition=partition), [key]))[key]
+            part = source._replace(partition=partition, is_part=True)
+            states += (await self._read(part, [key]))[key]
         last = _sole_record(states)
         if last is None:
             # These reads fail if a partition may have lost the whole history.
@@ -62,7 +63,7 @@ class ReadSet:
         """Move the conditions to the end of their partitions, unless a key has changed."""
         parts: dict[Source, dict[bytes, KeyState]] = {}
         for state in self.conditions:
-            source = state.source._replace(partition=state.partition)
+            source = state.source._replace(partition=state.partition, is_part=True)
             if parts.setdefault(source, {}).setdefault(state.key, state) is not state:
                 return False
         renewed = []

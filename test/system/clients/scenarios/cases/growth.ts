@@ -1,4 +1,4 @@
-import { numbered, type Scenario } from "../scenario.ts";
+import { numbered, type Scenario, type Step } from "../scenario.ts";
 
 /** Each record has its own key, because a growth does not keep the order of a key. */
 const keyed = (prefix: string, count: number) =>
@@ -6,6 +6,8 @@ const keyed = (prefix: string, count: number) =>
 
 /** Its key belongs to partition 1 of 2, and to partition 3 of 4. */
 const MOVED = { key: "k14", value: "moved", id: "once" };
+
+const REFUSED = { error: { reason: "WRONG_PARTITION" } };
 
 const BEFORE = keyed("before", 2);
 const BETWEEN = keyed("between", 12);
@@ -60,6 +62,29 @@ export const GROWN_DUPLICATES: readonly Scenario[] = [
         record: MOVED,
         ok: { partition: 1, offset: 0, isDuplicate: true },
       },
+      // A writer that names its partitions may use an ID once in each.
+      {
+        op: "append",
+        client: "later",
+        record: MOVED,
+        partition: 3,
+        ok: { partition: 3, offset: 0, isDuplicate: false },
+      },
+    ],
+  },
+  {
+    name: "a transaction that only reads is refused in a partition that a growth has left without its key",
+    topic: { partitions: 2, partitioning: "client" },
+    steps: [
+      { op: "append", record: MOVED },
+      { op: "addPartitions", total: 4 },
+      { op: "transact", keys: [MOVED.key], partition: 3, ...REFUSED },
+      ...[{ keys: [MOVED.key] }, { key: MOVED.key }].flatMap((read, at): Step[] => [
+        { op: "transaction", start: `t${at}` },
+        { next: `t${at}` },
+        { reply: `t${at}`, with: { read: { topic: "$topic", partition: 3, ...read } } },
+        { finish: `t${at}`, ...REFUSED },
+      ]),
     ],
   },
 ];
