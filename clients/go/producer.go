@@ -21,7 +21,7 @@ type batch struct {
 	entries  []*entry
 	size     int
 	deadline time.Time
-	reach    tombstoneReach
+	reach    recordReach
 	// mayBeAppended is true if any attempt had an unknown outcome. A later rejection does not change that.
 	mayBeAppended bool
 	// isGivenUp is true if its retries were stopped early.
@@ -73,7 +73,7 @@ func (p *producer) open(deadline time.Time) *Error {
 // request encodes the batch that follows the oldest unacknowledged one by ahead.
 func (p *producer) request(b *batch, ahead int) *pb.ProduceRequest {
 	request := &pb.ProduceRequest{
-		Topic: p.topic, TopicId: p.topicID, CopyTombstones: b.reach == allPartitions,
+		Topic: p.topic, TopicId: p.topicID, CoversTopic: b.reach == allPartitions,
 		Producer: &pb.Producer{Id: p.id, Epoch: p.epoch, Sequence: p.sequence + uint64(ahead)},
 	}
 	if c := b.entries[0].conditional; c != nil {

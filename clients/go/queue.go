@@ -138,19 +138,19 @@ func (q *partitionQueue) take() (round []*batch) {
 	return round
 }
 
-// tombstoneReach tells where tombstones apply in a topic that is partitioned by client (ADR 105). The server copies all
-// tombstones of a batch or none, so a batch must not have both kinds.
-type tombstoneReach uint8
+// recordReach tells where tombstones and record IDs apply in a topic that is partitioned by client (ADR 105). That is
+// the same for a whole batch, so a batch must not have both kinds.
+type recordReach uint8
 
 const (
-	ownPartition tombstoneReach = 1 << iota
+	ownPartition recordReach = 1 << iota
 	allPartitions
 )
 
-// reachOf returns 0 unless the entry is such a tombstone.
-func (q *partitionQueue) reachOf(e *entry) tombstoneReach {
+// reachOf returns 0 unless the entry is such a tombstone, or has such an ID.
+func (q *partitionQueue) reachOf(e *entry) recordReach {
 	switch {
-	case q.layout.isByKey || q.layout.count == 1 || !e.deletesKey():
+	case q.layout.isByKey || q.layout.count == 1 || e.options.GetId() == "" && !e.deletesKey():
 		return 0
 	case e.partition == anyPartition:
 		return allPartitions

@@ -140,7 +140,7 @@ const ReasonOffsetNotFound Reason = "OFFSET_NOT_FOUND"
 // ReasonOffsetOutOfRange: The offset is below the topic's first retained offset or above its next offset.
 const ReasonOffsetOutOfRange Reason = "OFFSET_OUT_OF_RANGE"
 
-// ReasonDeletionsMissed: The reader fell behind by more than the topic's `deletion_retention`, and tombstones that it had not read were removed. A read from an offset without a `clean_offset` counts as such a reader. Or the read continues a list, and retention or a trim has removed a listed key.
+// ReasonDeletionsMissed: The reader fell behind by more than the topic's `deletion_retention`, and tombstones that it had not read were removed. A read from an offset without a `clean_offset` counts as such a reader. Or the read continues a list, and retention, a trim or a split has removed a listed key from its partition.
 const ReasonDeletionsMissed Reason = "DELETIONS_MISSED"
 
 // ReasonOffsetMismatch: A conditional append failed because `expected_next_offset` is not the topic's next offset. It is also reported, with `keyNumber` and `lastOffset`, if the last record of a key is not the one that the request expects. Nothing was appended.

@@ -309,7 +309,7 @@ const TABLE = {
   },
   DELETIONS_MISSED: {
     code: "out_of_range",
-    when: "The reader fell behind by more than the topic's `deletion_retention`, and tombstones that it had not read were removed. A read from an offset without a `clean_offset` counts as such a reader. Or the read continues a list, and retention or a trim has removed a listed key.",
+    when: "The reader fell behind by more than the topic's `deletion_retention`, and tombstones that it had not read were removed. A read from an offset without a `clean_offset` counts as such a reader. Or the read continues a list, and retention, a trim or a split has removed a listed key from its partition.",
     fix: "Discard the state built from earlier reads, and list again or start again at `firstOffset`. Pass the `cursor` or the `clean_offset` of each response in the next request. A reader without state passes the `clean_offset` of `FindOffset`.",
     metadata: ["offset", "marksBefore", "firstOffset", "nextOffset"],
   },

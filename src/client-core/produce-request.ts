@@ -1,6 +1,6 @@
 import { ByteWriter, varintSize, writeVarint } from "../base/bytes.ts";
 import {
-  PRODUCE_REQUEST_COPY_TOMBSTONES_TAG,
+  PRODUCE_REQUEST_COVERS_TOPIC_TAG,
   PRODUCE_REQUEST_EXPECTED_NEXT_OFFSET_TAG,
   PRODUCE_REQUEST_PRODUCER_TAG,
   PRODUCE_REQUEST_RECORD_OPTIONS_TAG,
@@ -35,8 +35,8 @@ export interface AppendConditions {
   readonly unchanged?: UnchangedKeys | undefined;
   /** The offset that its first record must get. */
   readonly nextOffset?: number | undefined;
-  /** See `ProduceRequest.copy_tombstones`. */
-  readonly copiesTombstones?: boolean | undefined;
+  /** See `ProduceRequest.covers_topic`. */
+  readonly coversTopic?: boolean | undefined;
 }
 
 /** The whole ProduceRequest with its length before it: the data of ProduceStreamRequest's `batches`. */
@@ -61,13 +61,13 @@ export function encodeRequestHead(
   topic: string,
   topicId: number,
   producer: ProducerStamp | undefined,
-  { unchanged, nextOffset, copiesTombstones }: AppendConditions,
+  { unchanged, nextOffset, coversTopic }: AppendConditions,
 ): Uint8Array {
   const head = new ByteWriter(HEAP_ARRAY_BYTES).u8(PRODUCE_REQUEST_TOPIC_TAG).text(topic);
   if (nextOffset !== undefined)
     head.u8(PRODUCE_REQUEST_EXPECTED_NEXT_OFFSET_TAG).varint(nextOffset);
   if (topicId !== 0) head.u8(PRODUCE_REQUEST_TOPIC_ID_TAG).varint(topicId);
-  if (copiesTombstones) head.u8(PRODUCE_REQUEST_COPY_TOMBSTONES_TAG).u8(1);
+  if (coversTopic) head.u8(PRODUCE_REQUEST_COVERS_TOPIC_TAG).u8(1);
   if (producer !== undefined) {
     const stamp = new ByteWriter(HEAP_ARRAY_BYTES)
       .u8(PRODUCER_ID_TAG)

@@ -57,9 +57,9 @@ export class Appender {
     const { epoch, producerId } = await this.#log.openProducer({ topic, producerId: wanted });
     const producer = { id: producerId || wanted, epoch };
     const recordOptions = id === "" ? [] : [{ id }];
-    // If clients choose the partitions, any of them may have the key of a tombstone.
-    const copyTombstones = !isByKey && named === undefined && record.deletion;
-    const request = { topic, topicId, records: [record], recordOptions, producer, copyTombstones };
+    // If clients choose the partitions, any of them may have the key of a tombstone, or the record's ID.
+    const coversTopic = !isByKey && named === undefined;
+    const request = { topic, topicId, records: [record], recordOptions, producer, coversTopic };
     return () => this.#log.produce(request);
   }
 }

@@ -138,7 +138,8 @@ export class Appender {
     if (first === undefined) return;
     try {
       const head = { topic: to.name, topicId: BigInt(to.layout?.topicId ?? 0), producer };
-      await this.#server.log.produce({ ...head, ...recordsOf(rows) }, this.#options);
+      const coversTopic = to.layout?.isByKey === false;
+      await this.#server.log.produce({ ...head, coversTopic, ...recordsOf(rows) }, this.#options);
       producer.sequence += 1n;
       for (const row of rows) outcomes.append(row);
     } catch (thrown) {

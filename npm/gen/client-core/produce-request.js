@@ -13,14 +13,14 @@ export function encodeRequest(batch, topic, topicId, producer, conditions = {}) 
     return result;
 }
 /** Everything of a ProduceRequest but its records, which may follow. */
-export function encodeRequestHead(topic, topicId, producer, { unchanged, nextOffset, copiesTombstones }) {
+export function encodeRequestHead(topic, topicId, producer, { unchanged, nextOffset, coversTopic }) {
     const head = new ByteWriter(HEAP_ARRAY_BYTES).u8(/* PRODUCE_REQUEST_TOPIC_TAG */ 0x0a).text(topic);
     if (nextOffset !== undefined)
         head.u8(/* PRODUCE_REQUEST_EXPECTED_NEXT_OFFSET_TAG */ 0x18).varint(nextOffset);
     if (topicId !== 0)
         head.u8(/* PRODUCE_REQUEST_TOPIC_ID_TAG */ 0x30).varint(topicId);
-    if (copiesTombstones)
-        head.u8(/* PRODUCE_REQUEST_COPY_TOMBSTONES_TAG */ 0x78).u8(1);
+    if (coversTopic)
+        head.u8(/* PRODUCE_REQUEST_COVERS_TOPIC_TAG */ 0x78).u8(1);
     if (producer !== undefined) {
         const stamp = new ByteWriter(HEAP_ARRAY_BYTES)
             .u8(/* PRODUCER_ID_TAG */ 0x0a)

@@ -35,8 +35,8 @@ const MOVED: readonly unknown[] = ["NOT_LEADER", "DRAINING"];
 
 interface WriteAddress extends WriteRoute {
   readonly topic: string;
-  /** The server also appends each tombstone to the other partitions that have its key. */
-  readonly copiesTombstones?: boolean;
+  /** See `ProduceRequest.covers_topic`. */
+  readonly coversTopic?: boolean;
 }
 
 export type OpenedProducer = ProducerEpoch & { readonly inFlightMax: number };
@@ -364,7 +364,7 @@ export class PipelinedWriter {
   }
 
   async *#messages(stream: Stream): AsyncGenerator<Empty> {
-    const { topic, copiesTombstones } = this.#options;
+    const { topic, coversTopic } = this.#options;
     const { unchanged } = this.#options;
     while (!stream.isOver) {
       if (this.#queue.sentCount < this.inFlight) {
@@ -389,7 +389,7 @@ export class PipelinedWriter {
             wireType: WireType.LengthDelimited,
             data: encodeRequest(batch, topic, this.#topicId, stamp, {
               unchanged,
-              copiesTombstones,
+              coversTopic,
             }),
           },
         ];

@@ -124,7 +124,7 @@ export async function openTarget(
     const address = {
       ...server.toWrite(nameOf(own)),
       topic: nameOf(own),
-      copiesTombstones: !layout.isByKey && flags.partition === undefined,
+      coversTopic: !layout.isByKey && flags.partition === undefined,
     };
     const opening = isOptional
       ? { openLater: openOwn }

@@ -225,7 +225,7 @@ export function encodeAppend(request: AppendRequest): Uint8Array {
     ...(fencingToken !== undefined && { fencingToken: BigInt(fencingToken) }),
     fencingScope: request.fencingScope ?? "",
     expectedKeys: request.expected?.map(toExpectedKeyMessage) ?? [],
-    copyTombstones: request.copiesTombstones === true,
+    coversTopic: request.coversTopic === true,
     recordOptions: request.options?.map(toOptionsMessage) ?? [],
     ...(producer && {
       producer: {

@@ -2,7 +2,7 @@ import type { PooledBuffer } from "../../base/buffer-pool.ts";
 import { EMPTY_BYTES, type RecordSpans, spansOf } from "../../base/bytes.ts";
 import { elementAt, ProglogError } from "../../base/errors.ts";
 import {
-  PRODUCE_REQUEST_COPY_TOMBSTONES_NUMBER,
+  PRODUCE_REQUEST_COVERS_TOPIC_NUMBER,
   PRODUCE_REQUEST_EXPECTED_KEYS_NUMBER,
   PRODUCE_REQUEST_EXPECTED_NEXT_OFFSET_NUMBER,
   PRODUCE_REQUEST_FENCING_SCOPE_NUMBER,
@@ -60,7 +60,7 @@ export interface ScannedBatch {
   unchangedSince: WireInteger | undefined;
   /** One more than the limit at most; undefined when there is none. */
   expectedKeys: ScannedKey[] | undefined;
-  copyTombstones: boolean;
+  coversTopic: boolean;
   /** One more than the records of the largest batch at most; undefined when there are none. */
   options: ScannedOptions[] | undefined;
   /** The first field that this server does not know. */
@@ -249,8 +249,8 @@ export class ProduceScanner {
         if (into.expectedKeys.length <= UNCHANGED_KEYS_MAX) into.expectedKeys.push(expected);
         return;
       }
-      case PRODUCE_REQUEST_COPY_TOMBSTONES_NUMBER:
-        into.copyTombstones = Boolean(reader.readUint64());
+      case PRODUCE_REQUEST_COVERS_TOPIC_NUMBER:
+        into.coversTopic = Boolean(reader.readUint64());
         return;
       default:
         into.unknownField ??= reader.number;
@@ -312,7 +312,7 @@ function emptyBatch(): ScannedBatch {
     unchangedKeys: undefined,
     unchangedSince: undefined,
     expectedKeys: undefined,
-    copyTombstones: false,
+    coversTopic: false,
     options: undefined,
     unknownField: undefined,
     recordCount: 0,
@@ -341,7 +341,7 @@ export function toAppendRequest(found: ScannedBatch, buffer?: PooledBuffer): App
       keys: found.unchangedKeys,
     },
     expected: found.expectedKeys?.map(toExpectedKey),
-    copiesTombstones: found.copyTombstones,
+    coversTopic: found.coversTopic,
     options: found.options?.map(toRecordOptions),
     invalid: findInvalid(found),
     oversize: found.recordCount > found.records.count ? found : undefined,

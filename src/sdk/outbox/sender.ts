@@ -136,7 +136,7 @@ export function startSending(
     }
     if (!(await store.setUnsure(page, batch))) return LEASE_POLL_MS;
     const { firstOffset } = await sender
-      .send(encode(batch), { topicId, copiesTombstones: !isByKey })
+      .send(encode(batch), { topicId, coversTopic: !isByKey })
       .catch(async (error: LogError) => {
         if (!error.mayBeDone) await store.setUnsure(page, undefined);
         throw error;

@@ -55,7 +55,7 @@ function partitionIn(topic: PartitionedTopic, batch: RoutedBatch): ChosenPartiti
   for (let at = 0; at < count; at += 1) {
     if (!hasKey(at)) continue;
     if (key.isDeletion && !topic.isByKey) {
-      const advice = `Append the tombstone with Produce and no condition, or name a partition, ${rangeOf(topic)}, and set copy_tombstones`;
+      const advice = `Append the tombstone with Produce and no condition, or name a partition, ${rangeOf(topic)}, and set covers_topic`;
       throw partitionRequired(topic, "any of them may have records of a deleted key", advice);
     }
     choice.addKey(bytes, key.start, key.end);

@@ -278,14 +278,14 @@ export class AppendPipeline {
       this.#earlier = earlier;
       this.#partitionCount ??= topic.splitGate?.partitionCount;
       const options = { span, sender, owner, partitionCount: this.#partitionCount };
-      const waits = earlier === undefined && readsFirst(topic, batch, sender);
+      const routedIn = this.#routedIn;
+      const own = routedIn?.isByKey === false ? { ...batch, routedIn } : batch;
+      const waits = earlier === undefined && readsFirst(topic, own, sender);
       let answering: Promise<Acknowledgement>;
       if (earlier !== undefined) answering = answerRetry(topic, earlier, batch, options);
       else if (waits && this.#last !== undefined)
-        answering = this.#last.then(() =>
-          appendAtLeader(this.#node, topic, batch, options, sender),
-        );
-      else answering = appendAtLeader(this.#node, topic, batch, options, sender);
+        answering = this.#last.then(() => appendAtLeader(this.#node, topic, own, options, sender));
+      else answering = appendAtLeader(this.#node, topic, own, options, sender);
       this.#last = answering;
       if (earlier === undefined) auditDeletions(this.#topicName, batch, answering, sender);
       const holds = waits || (owner !== undefined && batch.unchanged !== undefined);

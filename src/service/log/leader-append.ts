@@ -19,8 +19,10 @@ import { TombstoneCopies } from "./tombstone-copies.ts";
 
 export interface LeaderBatch extends ExpectingBatch {
   readonly records: RecordSpans;
-  /** See `ProduceRequest.copy_tombstones`. */
-  readonly copiesTombstones?: boolean | undefined;
+  /** See `ProduceRequest.covers_topic`. */
+  readonly coversTopic?: boolean | undefined;
+  /** Set if the request has named the topic. */
+  readonly routedIn?: PartitionedTopic;
 }
 
 /** Whether a batch looks keys up before it is proposed. It must then follow the earlier batches, and later ones must wait. */
@@ -31,14 +33,14 @@ export function readsFirst(topic: Partition, batch: LeaderBatch, context: Reques
   return batch.unchanged !== undefined || countsToAsk(grown, topic, batch, context).length > 0;
 }
 
-/** The earlier numbers of partitions under which the IDs of a batch may have been stored. */
+/** The earlier numbers of partitions under which the IDs of a batch may have been stored. A caller that chooses partitions may use an ID in each. */
 function countsToAsk(
   grown: PartitionedTopic,
   { info }: Partition,
-  { options }: LeaderBatch,
+  { coversTopic, options, routedIn }: LeaderBatch,
   context: RequestContext,
 ): number[] {
-  if (!options?.some(({ id }) => id)) return [];
+  if (!(coversTopic || routedIn) || !options?.some(({ id }) => id)) return [];
   return recentCountsOf(grown, context, info.effectiveSettings.deduplicationWindowMs);
 }
 
@@ -133,7 +135,7 @@ function appendWithCopies(
 }
 
 function sourceOfCopies(topic: Partition, batch: LeaderBatch): PartitionOfTopic | undefined {
-  if (batch.copiesTombstones !== true || batch.mayHaveTombstones === false) return undefined;
+  if (batch.coversTopic !== true || batch.mayHaveTombstones === false) return undefined;
   return topic.partition?.topic.isByKey === false ? topic.partition : undefined;
 }
 

@@ -97,7 +97,7 @@ async function appendParts(whole: WholeTopic, request: AppendRequest): Promise<P
       ...batches.of(indexes),
       topic: request.topic,
       expectedNextOffset,
-      copiesTombstones: expectedNextOffset === undefined,
+      coversTopic: expectedNextOffset === undefined,
     };
     return routed
       .run(APPEND, partition, part, (attempt, own) => whole.remote.append(attempt, own))

@@ -149,7 +149,12 @@ export class CommitPlan {
       const topic = options && grownByClient(view, name);
       if (options === undefined || topic === undefined) continue;
       const partition = parsePartitionName(name)?.partition ?? 0;
-      const batch = { partition, options, recordAt: (index: number) => elementAt(records, index) };
+      const recordAt = (index: number) => elementAt(records, index);
+      // A caller that chooses partitions may use an ID in each.
+      const routed = options.filter(
+        ({ index }) => this.#placeOf(recordAt(index)).append?.topic === topic.name,
+      );
+      const batch = { partition, options: routed, recordAt };
       const found = await findMovedIds(view, topic, recentCountsOf(topic, context), batch, context);
       if (found.length === 0) continue;
       const homes = new Map(found.map((one) => [one.index, one.partition]));
@@ -209,15 +214,18 @@ export class CommitPlan {
   renumbered(thrown: unknown): unknown {
     if (!(thrown instanceof ProglogError)) return thrown;
     const part = [...this.#parts.values()].find(({ name }) => name === thrown.metadata["topic"]);
-    const numbers = (part?.records ?? []).map((record) => {
-      let number = this.#indexes.get(record) ?? 0;
-      for (const { records } of this.#request.appends) {
-        if (number < records.count) break;
-        number -= records.count;
-      }
-      return number;
-    });
+    const numbers = (part?.records ?? []).map((record) => this.#placeOf(record).number);
     return renumbered(thrown, numbers);
+  }
+
+  /** The append of the request that has a record, and the record's number in it. */
+  #placeOf(record: Uint8Array) {
+    let number = this.#indexes.get(record) ?? 0;
+    for (const append of this.#request.appends) {
+      if (number < append.records.count) return { append, number };
+      number -= append.records.count;
+    }
+    return { number };
   }
 
   /** The result of each record, in the order of the request. It is empty unless all are known. */

@@ -44,7 +44,7 @@ export const produceRequests = fc
           fc.record({ key: fc.uint8Array({ maxLength: 5 }), lastOffset: optional(uint64) }),
           { maxLength: 3 },
         ),
-        copyTombstones: fc.boolean(),
+        coversTopic: fc.boolean(),
       }),
       fc.record({ fencingScope: fc.constantFrom("a", "", "a/b", "a b") }),
     ),

@@ -66,7 +66,7 @@ function toScanned(request: Decoded): ScannedBatch {
     unchangedKeys: request.unchangedKeys.length === 0 ? undefined : request.unchangedKeys,
     unchangedSince: request.unchangedSince,
     expectedKeys: request.expectedKeys.length === 0 ? undefined : request.expectedKeys.map(toKey),
-    copyTombstones: request.copyTombstones,
+    coversTopic: request.coversTopic,
     options: request.recordOptions.length === 0 ? undefined : request.recordOptions.map(toOptions),
     unknownField: request.$unknown?.[0]?.no,
     recordCount: all.length,

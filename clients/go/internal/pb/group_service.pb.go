@@ -811,6 +811,7 @@ type GroupStatus struct {
 	BlockingAsideRecords  *uint64                `protobuf:"varint,30,opt,name=blocking_aside_records,json=blockingAsideRecords,proto3,oneof" json:"blocking_aside_records,omitempty"`
 	DiscardedAsideRecords uint64                 `protobuf:"varint,31,opt,name=discarded_aside_records,json=discardedAsideRecords,proto3" json:"discarded_aside_records,omitempty"`
 	JobCounts             *JobCounts             `protobuf:"bytes,18,opt,name=job_counts,json=jobCounts,proto3" json:"job_counts,omitempty"`
+	Dividing              *bool                  `protobuf:"varint,41,opt,name=dividing,proto3,oneof" json:"dividing,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -997,6 +998,13 @@ func (x *GroupStatus) GetJobCounts() *JobCounts {
 		return x.JobCounts
 	}
 	return nil
+}
+
+func (x *GroupStatus) GetDividing() bool {
+	if x != nil && x.Dividing != nil {
+		return *x.Dividing
+	}
+	return false
 }
 
 type CreateGroupRequest struct {
@@ -6526,7 +6534,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\r_max_expiriesB\x12\n" +
 	"\x10_max_concurrencyB\v\n" +
 	"\t_max_rateB\x12\n" +
-	"\x10_skip_tombstones\"\xb9\b\n" +
+	"\x10_skip_tombstones\"\xe7\b\n" +
 	"\vGroupStatus\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x1f\n" +
 	"\vlag_records\x18\x02 \x01(\x04R\n" +
@@ -6553,12 +6561,14 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x16blocking_aside_records\x18\x1e \x01(\x04H\x04R\x14blockingAsideRecords\x88\x01\x01\x126\n" +
 	"\x17discarded_aside_records\x18\x1f \x01(\x04R\x15discardedAsideRecords\x124\n" +
 	"\n" +
-	"job_counts\x18\x12 \x01(\v2\x15.proglog_go.JobCountsR\tjobCountsB\x1b\n" +
+	"job_counts\x18\x12 \x01(\v2\x15.proglog_go.JobCountsR\tjobCounts\x12\x1f\n" +
+	"\bdividing\x18) \x01(\bH\x05R\bdividing\x88\x01\x01B\x1b\n" +
 	"\x19_oldest_open_time_unix_usB\x12\n" +
 	"\x10_blocking_offsetB\x12\n" +
 	"\x10_blocked_recordsB\x12\n" +
 	"\x10_delayed_recordsB\x19\n" +
-	"\x17_blocking_aside_records\"\xbe\x02\n" +
+	"\x17_blocking_aside_recordsB\v\n" +
+	"\t_dividing\"\xbe\x02\n" +
 	"\x12CreateGroupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x18\n" +

@@ -84,7 +84,7 @@ type ProduceRequest struct {
 	FencingScope       string                 `protobuf:"bytes,12,opt,name=fencing_scope,json=fencingScope,proto3" json:"fencing_scope,omitempty"`
 	RecordOptions      []*RecordOptions       `protobuf:"bytes,13,rep,name=record_options,json=recordOptions,proto3" json:"record_options,omitempty"`
 	ExpectedKeys       []*ExpectedKey         `protobuf:"bytes,14,rep,name=expected_keys,json=expectedKeys,proto3" json:"expected_keys,omitempty"`
-	CopyTombstones     bool                   `protobuf:"varint,15,opt,name=copy_tombstones,json=copyTombstones,proto3" json:"copy_tombstones,omitempty"`
+	CoversTopic        bool                   `protobuf:"varint,15,opt,name=covers_topic,json=coversTopic,proto3" json:"covers_topic,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -196,9 +196,9 @@ func (x *ProduceRequest) GetExpectedKeys() []*ExpectedKey {
 	return nil
 }
 
-func (x *ProduceRequest) GetCopyTombstones() bool {
+func (x *ProduceRequest) GetCoversTopic() bool {
 	if x != nil {
-		return x.CopyTombstones
+		return x.CoversTopic
 	}
 	return false
 }
@@ -2310,7 +2310,7 @@ var File_proglog_go_log_service_proto protoreflect.FileDescriptor
 const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\n" +
 	"\x1cproglog_go/log_service.proto\x12\n" +
-	"proglog_go\x1a\x1egoogle/protobuf/duration.proto\x1a\x17proglog_go/record.proto\"\xe4\x04\n" +
+	"proglog_go\x1a\x1egoogle/protobuf/duration.proto\x1a\x17proglog_go/record.proto\"\xde\x04\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12,\n" +
 	"\arecords\x18\x02 \x03(\v2\x12.proglog_go.RecordR\arecords\x125\n" +
@@ -2323,8 +2323,8 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\x0funchanged_since\x18\v \x01(\x04H\x02R\x0eunchangedSince\x88\x01\x01\x12#\n" +
 	"\rfencing_scope\x18\f \x01(\tR\ffencingScope\x12@\n" +
 	"\x0erecord_options\x18\r \x03(\v2\x19.proglog_go.RecordOptionsR\rrecordOptions\x12<\n" +
-	"\rexpected_keys\x18\x0e \x03(\v2\x17.proglog_go.ExpectedKeyR\fexpectedKeys\x12'\n" +
-	"\x0fcopy_tombstones\x18\x0f \x01(\bR\x0ecopyTombstonesB\x17\n" +
+	"\rexpected_keys\x18\x0e \x03(\v2\x17.proglog_go.ExpectedKeyR\fexpectedKeys\x12!\n" +
+	"\fcovers_topic\x18\x0f \x01(\bR\vcoversTopicB\x17\n" +
 	"\x15_expected_next_offsetB\x10\n" +
 	"\x0e_fencing_tokenB\x12\n" +
 	"\x10_unchanged_since\"U\n" +

@@ -324,11 +324,6 @@ def _partition_of(layout: Layout, append: Append) -> int | None:
     return partition
 
 
-def _is_copied(append: Append) -> bool:
-    """Whether it is a tombstone for every partition that has its key (ADR 105)."""
-    return append.partition is None and append.record._deletes_key
-
-
 def _as_log_error(failure: Exception) -> LogError:
     """An unexpected exception must still reach the callers that wait."""
     if isinstance(failure, LogError):
@@ -399,7 +394,7 @@ class _PartitionQueue:
         batch: list[Append] = []
         dropped: list[Append] = []
         size, size_max, first, now = 0, self._window.size, 0.0, monotonic()
-        is_by_client, copies = not self._layout.is_by_key, None
+        is_by_client = not self._layout.is_by_key
         while waiting and len(batch) < self._records_max:
             append = waiting[0]
             bulk, deadline = append.bulk, append.deadline
@@ -424,11 +419,9 @@ class _PartitionQueue:
                 first = deadline
             elif size > size_max or is_conditional or is_apart:
                 break
-            # The server copies all tombstones of a batch or none.
-            if is_by_client and append.record._deletes_key:
-                if copies not in (None, _is_copied(append)):
-                    break
-                copies = _is_copied(append)
+            # Tombstones and IDs cover the topic only for a batch whose partition was not named.
+            if is_by_client and batch and append.partition != batch[0].partition:
+                break
             batch.append(waiting.popleft())
             if is_conditional:
                 break
@@ -440,7 +433,7 @@ class _PartitionQueue:
     async def _send(self, batch: list[Append], deadline: float) -> None:
         request = encode_batch([append.record for append in batch])
         if not self._layout.is_by_key:
-            request.copy_tombstones = any(map(_is_copied, batch))
+            request.covers_topic = batch[0].partition is None
         # The ID keeps the batch out of a later topic, whose partitions may have other keys.
         request.topic_id = self._layout.topic_id
         if batch[0].if_next_offset is not None:

@@ -110,7 +110,7 @@ export class RecordRouter {
             const isApart = Math.abs(endMs - firstEndMs) > this.#timeoutMs * DEADLINE_SPREAD;
             if (count > 0 && (nextOffset !== undefined || isApart || byteCount > bytesMax))
                 break;
-            // The server copies all tombstones of a batch or none, and must not copy those for a named partition.
+            // Tombstones and IDs cover the topic only for a batch whose partition was not named.
             if (!layout.isByKey && partition !== waiting[0]?.partition)
                 break;
             count += 1;

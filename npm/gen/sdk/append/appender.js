@@ -160,9 +160,9 @@ export class Appender {
                     parts.push(this.#extras.optionFields(some));
                 return concat(parts);
             };
-            const copiesTombstones = !isByKey && records[0]?.partition === undefined;
+            const coversTopic = !isByKey && records[0]?.partition === undefined;
             // The ID keeps the batch out of a later topic of this name, whose partitions may have other keys.
-            const conditions = { topicId, nextOffset: records[0]?.nextOffset, copiesTombstones };
+            const conditions = { topicId, nextOffset: records[0]?.nextOffset, coversTopic };
             const calls = this.sender.calls;
             const batch = await (calls.sendGrowing?.(queue, encode, conditions, endMs) ??
                 queue.sender.send(encode(records), conditions, endMs));

@@ -47,7 +47,15 @@ async function decideAndAppend(call, keys, decide, change) {
     if (keys.length === 0)
         throw new TypeError("Cannot run transact: expected at least one key");
     const timeout = new ConflictTimeout(sender.calls.clock, sender.timeoutMs);
-    const lookUp = { name, partition: options.partition, signal, onePartition: true };
+    const isNamed = options.partition !== undefined;
+    // With a named partition, `onePartition` would only keep the server from checking the others.
+    const needsOne = !isNamed && topicOfName(name) === name;
+    const lookUp = {
+        name,
+        partition: options.partition,
+        signal,
+        ...(needsOne && { onePartition: true }),
+    };
     for (;;) {
         const found = await readLatest(sender, lookUp, keys).catch((error) => {
             if (error?.reason !== "PARTITION_REQUIRED")
@@ -72,7 +80,6 @@ async function decideAndAppend(call, keys, decide, change) {
             return { bytes: encodeParts(parts), options: encodeOptions(parts.options) };
         });
         const batch = concat([...encoded.map(({ bytes }) => bytes), optionFields(encoded)]);
-        const isNamed = options.partition !== undefined;
         const target = partition === undefined || topicOfName(name) !== name
             ? sender
             : await (await import("./partition-sender.js")).senderFor(call.appender, snapshot, keys, encoded, isNamed);

@@ -122,7 +122,7 @@ export function startSending(log, store, page, onRefused, open = (name, id) => n
         if (!(await store.setUnsure(page, batch)))
             return LEASE_POLL_MS;
         const { firstOffset } = await sender
-            .send(encode(batch), { topicId, copiesTombstones: !isByKey })
+            .send(encode(batch), { topicId, coversTopic: !isByKey })
             .catch(async (error) => {
             if (!error.mayBeDone)
                 await store.setUnsure(page, undefined);

@@ -12,9 +12,7 @@ const TRIES_MAX = 10;
  * only the one with the newest record has `last`.
  */
 export async function readStates(source, keys) {
-    // The commit checks whether another partition has the key.
-    const lookUp = { ...source, ...(namesPartition(source) && { onePartition: true }) };
-    const found = await readLatest(source.log, lookUp, keys);
+    const found = await readLatest(source.log, source, keys);
     return found.flatMap(({ record, snapshots }, at) => snapshots.map(({ partition, topicId, readOffset }) => ({
         name: nameOf(source, partition),
         topicId,

@@ -47,7 +47,7 @@ export class ReadSet {
             if (!isRequired || source.partition !== undefined)
                 throw thrown;
             const partitions = allPartitions(layoutOf(thrown.metadata).partitionCount);
-            const found = await forEachOf(partitions, CALLS_AT_ONCE, (partition) => this.#read({ ...source, partition }, [key]));
+            const found = await forEachOf(partitions, CALLS_AT_ONCE, (partition) => this.#read({ ...source, partition, onePartition: true }, [key]));
             const states = found.flatMap((one) => one.get(key) ?? []);
             const last = soleRecordOf(states);
             if (last)
@@ -66,7 +66,7 @@ export class ReadSet {
         const renewed = new Map();
         for (const [name, states] of byName) {
             const keys = states.map(({ key }) => key);
-            const present = await readStates({ log, name, signal }, keys);
+            const present = await readStates({ log, name, signal, onePartition: true }, keys);
             for (const [at, state] of states.entries()) {
                 const now = present[at];
                 if (now?.name !== name || now.topicId !== state.topicId)

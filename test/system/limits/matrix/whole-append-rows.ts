@@ -58,7 +58,7 @@ export const WHOLE_APPEND_ROWS: readonly Row[] = [
     async (scene) => ({
       topic: `${(await spread(scene, PARTITION_COUNT_MAX)).topic}~0`,
       records: list(64, (at) => ({ key: longKey(at), deletion: true })),
-      copyTombstones: true,
+      coversTopic: true,
     }),
     { variant: "that copies tombstones", count: 6 },
   ),

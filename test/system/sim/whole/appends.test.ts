@@ -362,7 +362,7 @@ test("a tombstone reaches the partitions that have its key, unless its batch is 
 
     const topic = `users~${one}`;
     const { epoch } = await log.openProducer({ topic, producerId: "p" });
-    const batch = { topic, records: [tombstone("ann")], copyTombstones: true };
+    const batch = { topic, records: [tombstone("ann")], coversTopic: true };
     await failsWith(log.produce({ ...batch, expectedNextOffset: 0n }), "OFFSET_MISMATCH");
     await failsWith(
       log.produce({ ...batch, expectedKeys: [expect("ann", 0n)] }),
@@ -375,7 +375,7 @@ test("a tombstone reaches the partitions that have its key, unless its batch is 
     await collect(log.produceStream(streamOf({ batches })));
     await put(two, "e");
     assert.equal((await log.produce(elementAt(batches, 0))).duplicate, true);
-    await log.produce({ ...batch, copyTombstones: false });
+    await log.produce({ ...batch, coversTopic: false });
     assert.deepEqual(await stored(), ["-c-", "a--d-", "b--e", ""]);
   }));
 
@@ -433,7 +433,7 @@ test("a deletion that fails says whether it has deleted the key anywhere", () =>
     const partial = {
       topic: `users~${hashOf("ann")}`,
       records: [tombstone("bob")],
-      copyTombstones: true,
+      coversTopic: true,
     };
     await assert.rejects(near.produce(partial), (thrown) => {
       const { message, metadata } = failureOf(thrown);

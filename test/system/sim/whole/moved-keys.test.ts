@@ -101,6 +101,8 @@ test("after a growth, a look-up or a condition in one partition is refused if an
     await refused(latestIn("locks~4"));
     await refused(historyIn("locks~4"));
     for (const claim of Object.values(claims)) await refused(claim("locks~4", KEY));
+    const reading = world.log.topic("locks").transact([KEY], () => [], { partition: 4 });
+    await assert.rejects(reading, { reason: "WRONG_PARTITION" });
     assert.deepEqual([await latestIn("locks~0"), await latestIn("locks")], ["held", "held"]);
 
     // A key that has moved is used in its new partition, but its history is in both.
@@ -158,7 +160,7 @@ test("an ID from before a growth is stored once until its window ends", () =>
 
     // The library's producers continue after batches that have appended nothing.
     await Promise.all(keys.map((key) => topic.append({ key, value: "", id: "new" })));
-    const one = { topic: "locks~4", records: [{ key: KEY }], recordOptions: [{ id: "lock" }] };
+    const one = { topic: "locks", records: [{ key: KEY }], recordOptions: [{ id: "lock" }] };
     const { duplicate, partition } = await log.produce(one);
     assert.deepEqual([duplicate, partition], [true, 0]);
     await topics.updateTopic({
@@ -169,6 +171,31 @@ test("an ID from before a growth is stored once until its window ends", () =>
     assert.equal((await log.produce(one)).duplicate, false);
     assert.equal(await count(), batch.records.length + keys.length + 1);
   }));
+
+test("a writer that names its partitions may use an ID once in each, also after a growth", () =>
+  simulated(
+    6,
+    1,
+    async (world) => {
+      const { log, transactions } = world.rpc;
+      await create(world, Partitioning.CLIENT);
+      const batchOf = (topic: string, id: string) => ({
+        topic,
+        records: [{ key: KEY }],
+        recordOptions: [{ id }],
+      });
+      for (const id of ["a", "b"]) await log.produce(batchOf("locks~0", id));
+      await grow(world);
+      assert.equal(
+        (await log.produce({ ...batchOf("locks~4", "a"), coversTopic: true })).duplicate,
+        true,
+      );
+      await log.produce(batchOf("locks~4", "a"));
+      await transactions.commit({ id: "t", appends: [batchOf("locks~4", "b")] });
+      assert.equal((await log.consume({ topic: "locks~4" })).records.length, 2);
+    },
+    1,
+  ));
 
 test("a topic does not grow by client while a group that orders by key has a backlog", () =>
   simulated(5, 1, async (world) => {

@@ -191,7 +191,7 @@ class GroupSettings(_message.Message):
     def __init__(self, order: _Optional[_Union[GroupOrder, str]] = ..., lease: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., retry_delay: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_open_records: _Optional[int] = ..., max_aside_records: _Optional[int] = ..., max_keys_behind: _Optional[int] = ..., continue_past_aside: _Optional[bool] = ..., holds_retention: _Optional[bool] = ..., paused: _Optional[bool] = ..., max_expiries: _Optional[int] = ..., decode_grace: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., dead_letter_hold: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_concurrency: _Optional[int] = ..., max_rate: _Optional[int] = ..., rate_period: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., skip_tombstones: _Optional[bool] = ...) -> None: ...
 
 class GroupStatus(_message.Message):
-    __slots__ = ("position", "lag_records", "oldest_open_offset", "oldest_open_time_unix_us", "in_flight_records", "waiting_records", "aside_records", "keys_behind", "active_members", "overtaken_records", "moving", "reached_limit", "partitions_at_share", "blocking_offset", "blocking_job", "blocked_records", "failed", "delayed_records", "held_back_records", "blocking_aside_records", "discarded_aside_records", "job_counts")
+    __slots__ = ("position", "lag_records", "oldest_open_offset", "oldest_open_time_unix_us", "in_flight_records", "waiting_records", "aside_records", "keys_behind", "active_members", "overtaken_records", "moving", "reached_limit", "partitions_at_share", "blocking_offset", "blocking_job", "blocked_records", "failed", "delayed_records", "held_back_records", "blocking_aside_records", "discarded_aside_records", "job_counts", "dividing")
     POSITION_FIELD_NUMBER: _ClassVar[int]
     LAG_RECORDS_FIELD_NUMBER: _ClassVar[int]
     OLDEST_OPEN_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -214,6 +214,7 @@ class GroupStatus(_message.Message):
     BLOCKING_ASIDE_RECORDS_FIELD_NUMBER: _ClassVar[int]
     DISCARDED_ASIDE_RECORDS_FIELD_NUMBER: _ClassVar[int]
     JOB_COUNTS_FIELD_NUMBER: _ClassVar[int]
+    DIVIDING_FIELD_NUMBER: _ClassVar[int]
     position: int
     lag_records: int
     oldest_open_offset: int
@@ -236,7 +237,8 @@ class GroupStatus(_message.Message):
     blocking_aside_records: int
     discarded_aside_records: int
     job_counts: JobCounts
-    def __init__(self, position: _Optional[int] = ..., lag_records: _Optional[int] = ..., oldest_open_offset: _Optional[int] = ..., oldest_open_time_unix_us: _Optional[int] = ..., in_flight_records: _Optional[int] = ..., waiting_records: _Optional[int] = ..., aside_records: _Optional[int] = ..., keys_behind: _Optional[int] = ..., active_members: _Optional[int] = ..., overtaken_records: _Optional[int] = ..., moving: _Optional[bool] = ..., reached_limit: _Optional[_Union[ReachedLimit, str]] = ..., partitions_at_share: _Optional[int] = ..., blocking_offset: _Optional[int] = ..., blocking_job: _Optional[str] = ..., blocked_records: _Optional[int] = ..., failed: _Optional[bool] = ..., delayed_records: _Optional[int] = ..., held_back_records: _Optional[int] = ..., blocking_aside_records: _Optional[int] = ..., discarded_aside_records: _Optional[int] = ..., job_counts: _Optional[_Union[JobCounts, _Mapping]] = ...) -> None: ...
+    dividing: bool
+    def __init__(self, position: _Optional[int] = ..., lag_records: _Optional[int] = ..., oldest_open_offset: _Optional[int] = ..., oldest_open_time_unix_us: _Optional[int] = ..., in_flight_records: _Optional[int] = ..., waiting_records: _Optional[int] = ..., aside_records: _Optional[int] = ..., keys_behind: _Optional[int] = ..., active_members: _Optional[int] = ..., overtaken_records: _Optional[int] = ..., moving: _Optional[bool] = ..., reached_limit: _Optional[_Union[ReachedLimit, str]] = ..., partitions_at_share: _Optional[int] = ..., blocking_offset: _Optional[int] = ..., blocking_job: _Optional[str] = ..., blocked_records: _Optional[int] = ..., failed: _Optional[bool] = ..., delayed_records: _Optional[int] = ..., held_back_records: _Optional[int] = ..., blocking_aside_records: _Optional[int] = ..., discarded_aside_records: _Optional[int] = ..., job_counts: _Optional[_Union[JobCounts, _Mapping]] = ..., dividing: _Optional[bool] = ...) -> None: ...
 
 class CreateGroupRequest(_message.Message):
     __slots__ = ("topic", "group", "offset", "last_records", "append_time_unix_us", "topic_id", "settings", "include_partitions")

@@ -21,7 +21,7 @@ KEY_ORDER_NEWEST_FIRST: KeyOrder
 KEY_ORDER_ASCENDING: KeyOrder
 
 class ProduceRequest(_message.Message):
-    __slots__ = ("topic", "records", "expected_next_offset", "producer", "fencing_token", "topic_id", "unchanged_keys", "unchanged_since", "fencing_scope", "record_options", "expected_keys", "copy_tombstones")
+    __slots__ = ("topic", "records", "expected_next_offset", "producer", "fencing_token", "topic_id", "unchanged_keys", "unchanged_since", "fencing_scope", "record_options", "expected_keys", "covers_topic")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -33,7 +33,7 @@ class ProduceRequest(_message.Message):
     FENCING_SCOPE_FIELD_NUMBER: _ClassVar[int]
     RECORD_OPTIONS_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_KEYS_FIELD_NUMBER: _ClassVar[int]
-    COPY_TOMBSTONES_FIELD_NUMBER: _ClassVar[int]
+    COVERS_TOPIC_FIELD_NUMBER: _ClassVar[int]
     topic: str
     records: _containers.RepeatedCompositeFieldContainer[_record_pb2.Record]
     expected_next_offset: int
@@ -45,8 +45,8 @@ class ProduceRequest(_message.Message):
     fencing_scope: str
     record_options: _containers.RepeatedCompositeFieldContainer[RecordOptions]
     expected_keys: _containers.RepeatedCompositeFieldContainer[ExpectedKey]
-    copy_tombstones: bool
-    def __init__(self, topic: _Optional[str] = ..., records: _Optional[_Iterable[_Union[_record_pb2.Record, _Mapping]]] = ..., expected_next_offset: _Optional[int] = ..., producer: _Optional[_Union[Producer, _Mapping]] = ..., fencing_token: _Optional[int] = ..., topic_id: _Optional[int] = ..., unchanged_keys: _Optional[_Iterable[bytes]] = ..., unchanged_since: _Optional[int] = ..., fencing_scope: _Optional[str] = ..., record_options: _Optional[_Iterable[_Union[RecordOptions, _Mapping]]] = ..., expected_keys: _Optional[_Iterable[_Union[ExpectedKey, _Mapping]]] = ..., copy_tombstones: _Optional[bool] = ...) -> None: ...
+    covers_topic: bool
+    def __init__(self, topic: _Optional[str] = ..., records: _Optional[_Iterable[_Union[_record_pb2.Record, _Mapping]]] = ..., expected_next_offset: _Optional[int] = ..., producer: _Optional[_Union[Producer, _Mapping]] = ..., fencing_token: _Optional[int] = ..., topic_id: _Optional[int] = ..., unchanged_keys: _Optional[_Iterable[bytes]] = ..., unchanged_since: _Optional[int] = ..., fencing_scope: _Optional[str] = ..., record_options: _Optional[_Iterable[_Union[RecordOptions, _Mapping]]] = ..., expected_keys: _Optional[_Iterable[_Union[ExpectedKey, _Mapping]]] = ..., covers_topic: _Optional[bool] = ...) -> None: ...
 
 class ExpectedKey(_message.Message):
     __slots__ = ("key", "last_offset")

@@ -78,7 +78,6 @@ export const GROWN_DUPLICATES: readonly Scenario[] = [
     steps: [
       { op: "append", record: MOVED },
       { op: "addPartitions", total: 4 },
-      { op: "transact", keys: [MOVED.key], partition: 3, ...REFUSED },
       ...[{ keys: [MOVED.key] }, { key: MOVED.key }].flatMap((read, at): Step[] => [
         { op: "transaction", start: `t${at}` },
         { next: `t${at}` },
