@@ -1,3 +1,4 @@
+import { LEVELS } from "../../../../src/base/features.ts";
 import { ownIdOf } from "../../../../src/base/generations.ts";
 import { parsePartitionName } from "../../../../src/base/partitions.ts";
 import { splitOfChild } from "../../../../src/cluster/replicas/seeds.ts";
@@ -9,9 +10,9 @@ import type { Turn } from "./turn.ts";
 export const SPLIT_COUNT_MAX = 4;
 
 /** The first split skips the checks of a request, so that it can begin while replicas are down or behind. */
-export function splitTopic({ draw, isCurrent, leader: { entry, handle, node } }: Turn) {
+export function splitTopic({ draw, leader: { entry, handle, node } }: Turn) {
   const count = handle.splitGate.partitionCount;
-  if (!isCurrent || count >= SPLIT_COUNT_MAX) return undefined;
+  if (!node.work.hasLevel(LEVELS.splits) || count >= SPLIT_COUNT_MAX) return undefined;
   const partitionCount = draw.one([2 * count, 2 * count, SPLIT_COUNT_MAX]);
   if (count > 1)
     return node.topics.grow(
