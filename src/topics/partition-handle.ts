@@ -334,10 +334,10 @@ export class PartitionHandle implements Partition {
     return hasArchivedName(this.#replica.state.restore);
   }
 
-  produce(batch: ProduceBatch, options: Appending = {}): Promise<Acknowledgement> {
+  produce(batch: ProduceBatch, given: Appending = {}): Promise<Acknowledgement> {
     // The batch may wait below, and a split may pass meanwhile.
-    if (options.partitionCount === undefined)
-      return this.produce(batch, { ...options, partitionCount: this.splitGate.partitionCount });
+    const { partitionCount } = this.splitGate;
+    const options = given.partitionCount === undefined ? { ...given, partitionCount } : given;
     if (this.#held !== undefined) return this.#held.then(() => this.produce(batch, options));
     if (!mayHaveDeadlines(this.#replica.state)) return this.#producePassed(batch, options);
     const { isLeaderReady, leaderReplicaId, replicaId } = this.#raft;
