@@ -260,7 +260,7 @@ test("a snapshot that is cut, longer, or of an unknown version is malformed", ()
     assert.throws(() => CatalogueState.decode(bytes.subarray(0, cut)), MalformedBytesError);
   }
   assert.throws(() => CatalogueState.decode(Uint8Array.of(...bytes, 0)), /trailing bytes/);
-  for (const version of [1, 12]) {
+  for (const version of [1, 13]) {
     const other = Uint8Array.of(version, ...bytes.subarray(1));
     assert.throws(() => CatalogueState.decode(other), new RegExp(`version ${version}`));
   }
