@@ -3,6 +3,7 @@
 import {
   type ByteReader,
   type ByteWriter,
+  checkFits,
   MalformedBytesError,
   NewerFormatError,
   readU48,
@@ -578,6 +579,7 @@ export function writeOffsets(writer: ByteWriter, offsets: readonly number[]): vo
     writer.varint(offset - last);
     last = offset;
   }
+  checkFits(last, Number.MAX_SAFE_INTEGER);
 }
 
 export function readOffsets(reader: ByteReader): number[] {
