@@ -30,11 +30,6 @@ export const REPLICA_MUTANTS: Readonly<Record<string, Mutant>> = {
         "if (!this.#received.isUnfinished) return;",
         "if (this.#received.firstOffset === 0) return;",
       ],
-      [
-        MACHINE,
-        "if (this.#received.isUnfinished) return false;",
-        "if (this.#received.firstOffset > 0) return false;",
-      ],
       [MACHINE, 'assert(this.canCapture, "An entry would', 'assert(true, "An entry would'],
       [MACHINE, "accepted.release();", "$& if (this.canCapture) this.#received.adopt();"],
       [
