@@ -200,7 +200,7 @@ pub struct ProduceRequest {
     #[prost(message, repeated, tag = "14")]
     pub expected_keys: ::prost::alloc::vec::Vec<ExpectedKey>,
     #[prost(bool, tag = "15")]
-    pub copy_tombstones: bool,
+    pub covers_topic: bool,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -393,6 +393,8 @@ pub struct ConsumeResponse {
     pub at_end: bool,
     #[prost(string, tag = "18")]
     pub start_cursor: ::prost::alloc::string::String,
+    #[prost(uint64, optional, tag = "19")]
+    pub split_offset: ::core::option::Option<u64>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -478,6 +480,8 @@ pub struct ConsumeStreamResponse {
     pub at_end: bool,
     #[prost(string, tag = "18")]
     pub start_cursor: ::prost::alloc::string::String,
+    #[prost(uint64, optional, tag = "19")]
+    pub split_offset: ::core::option::Option<u64>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
