@@ -2,6 +2,7 @@ import type { JitterSource } from "../base/backoff.ts";
 import { Backoff } from "../base/backoff.ts";
 import { ByteWriter, readVarint, type Varint } from "../base/bytes.ts";
 import type { Clock } from "../base/environment.ts";
+import { topicOfName } from "../base/partitions.ts";
 import { pause } from "../base/pause.ts";
 import {
   CONSUME_STREAM_REQUEST_APPEND_TIME_UNIX_US_TAG,
@@ -281,11 +282,12 @@ export function encodeRequest(
       .sized(encodeDuration(silenceMsOf(options) / 2));
   }
   if (cleanOffset !== 0) writer.u8(CONSUME_STREAM_REQUEST_CLEAN_OFFSET_TAG).varint(cleanOffset);
-  encodeSelection(writer, options.selection ?? EVERYTHING);
-  return writer
-    .varint(CONSUME_STREAM_REQUEST_ONE_PARTITION_NUMBER << 3)
-    .u8(1)
-    .finish();
+  const { selection = EVERYTHING, topic } = options;
+  encodeSelection(writer, selection);
+  // The server must check that no other partition has records of a history.
+  if (!selection.requiresUncompacted || topicOfName(topic) === topic)
+    writer.varint(CONSUME_STREAM_REQUEST_ONE_PARTITION_NUMBER << 3).u8(1);
+  return writer.finish();
 }
 
 /** These fields are the same in a ConsumeRequest. */

@@ -1,6 +1,7 @@
 // Generated from src/client-core/reader.ts by "npm run generate -- code". Do not edit.
 import { Backoff } from "../base/backoff.js";
 import { ByteWriter, readVarint } from "../base/bytes.js";
+import { topicOfName } from "../base/partitions.js";
 import { pause } from "../base/pause.js";
 import { isStale } from "./servers.js";
 import { encodeDuration } from "./wire.js";
@@ -163,11 +164,12 @@ export function encodeRequest(options, { start, end, topicId, cleanOffset }) {
     }
     if (cleanOffset !== 0)
         writer.u8(/* CONSUME_STREAM_REQUEST_CLEAN_OFFSET_TAG */ 0x68).varint(cleanOffset);
-    encodeSelection(writer, options.selection ?? EVERYTHING);
-    return writer
-        .varint(/* CONSUME_STREAM_REQUEST_ONE_PARTITION_NUMBER */ 20 << 3)
-        .u8(1)
-        .finish();
+    const { selection = EVERYTHING, topic } = options;
+    encodeSelection(writer, selection);
+    // The server must check that no other partition has records of a history.
+    if (!selection.requiresUncompacted || topicOfName(topic) === topic)
+        writer.varint(/* CONSUME_STREAM_REQUEST_ONE_PARTITION_NUMBER */ 20 << 3).u8(1);
+    return writer.finish();
 }
 /** These fields are the same in a ConsumeRequest. */
 export function encodeSelection(writer, selection) {
