@@ -16,7 +16,7 @@ export const TASKS_WITHOUT_ROW: Readonly<Record<string, readonly string[]>> = {
   "It searches the key index for a fixed number of partitions at a time, and keeps a bounded list of tombstones.":
     ["begin requested erasures"],
   "It reads a megabyte at a time, in turn with the other reads of backlogs, and keeps a bounded set of ranges.":
-    ["skip the tombstones of queues"],
+    ["skip the tombstones of queues", "divide consumer groups after a split"],
   "It reads the last record of one segment at a time, and keeps a sum for each consumer group.": [
     "find what holds a full disk",
   ],
