@@ -187,6 +187,18 @@ testRemedies("a partition without a backup", ["allowMissing", "backUp"], async (
   await site.expect("whole~1", "1");
 });
 
+testRemedies("a child of a split without a backup", ["allowInherited"], async (site) => {
+  await site.run("topic create orders");
+  // The split gives this key to partition 1.
+  await site.run("produce orders --key d -m inherited");
+  const nightly = join(site.dir, "nightly");
+  await site.run(`backup ${nightly} orders`);
+  await site.run("topic add-partitions orders --total 2");
+  await site.run(`backup ${nightly} orders~0`);
+  await site.follow(await site.run(`restore ${nightly} orders --as copy`, 4), "allowInherited");
+  await site.expect("copy~1", "inherited");
+});
+
 testRemedies("a backup of a stopped server", ["restoreBackup"], async (site, t) => {
   const lost = await ArchivedServer.start(t, site.archive);
   await lost.create("orders", "one");
