@@ -6,7 +6,8 @@
  * A split is given as megabytes and partitions. Each has a new cluster with default settings, and one partition of 1 KB records that do not compress. The TypeScript library
  * then appends single records to 32 keys, each after the previous one of its key. The pause is the longest of these calls from
  * the request until no partition reports the split any more, which includes the cleaner. `beforeMs` is the longest in the five
- * seconds before. The bytes are `write_bytes` of /proc/PID/io, and include the appends. At the end, each key must end with its last record.
+ * seconds before. The bytes are the mean `wchar` of /proc/PID/io, and include the appends. (`write_bytes` counts a whole folio of the
+ * page cache for each sync of the journal, which can be a hundred times what is written.) At the end, each key must end with its last record.
  *
  * Prints JSON lines. The disk needs six times the largest size.
  */
@@ -131,7 +132,7 @@ async function measure(bench: Bench, topicMb: number, partitions: number) {
   await client.close();
   await Promise.all(servers.map((server) => server.stop()));
   for (const at of servers.keys()) rmSync(bench.directory(`${name}-${at}`), { recursive: true });
-  const writtenBytes = Math.round(used("diskBytes").reduce((sum, one) => sum + one) / SERVERS);
+  const writtenBytes = Math.round(used("writtenBytes").reduce((sum, one) => sum + one) / SERVERS);
   return {
     topicBytes,
     partitions,

@@ -85,6 +85,8 @@ async function usageOf(server: Server) {
   return {
     cpuSeconds: cpuSecondsOf(server.pid),
     diskBytes: Number(/^write_bytes: (\d+)/m.exec(io)?.[1]),
+    /** What it has passed to `write`. Sockets use other calls. */
+    writtenBytes: Number(/^wchar: (\d+)/m.exec(io)?.[1]),
     records: metric("proglog_log_append_records_total"),
     batches: metric("proglog_log_append_batches_total"),
     syncs: metric("proglog_journal_sync_duration_seconds_count"),
