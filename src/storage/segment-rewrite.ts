@@ -14,7 +14,7 @@ import type { SegmentList } from "./segment-list.ts";
 import { type Removal, type RemovalPlan, SegmentRemoval } from "./segment-overwrite.ts";
 import { damagedAt } from "./segment-repair.ts";
 import { hasBatchFrames } from "./segment-size.ts";
-import { SparseWriter } from "./sparse-writer.ts";
+import { type Selection, SparseWriter } from "./sparse-writer.ts";
 import { splitFrames } from "./stored-runs.ts";
 
 /** What is read and written at once. */
@@ -24,8 +24,11 @@ const PIECE_BYTES = 256 * KIB;
 export interface Rewriting {
   /** Whether compaction removes the record at that offset. Asked with rising offsets. */
   readonly isRemoved: (offset: number) => boolean;
+  readonly isForeign?: Selection["isForeign"];
   /** The new files are compressed. They are in any case if the old ones have batch frames. */
   readonly compresses?: boolean;
+  /** What is read and written at once, if not the default. */
+  readonly pieceBytes?: number | undefined;
   /** Called after each piece, with the bytes that were read and written: the caller limits the load. Rejects to stop. */
   readonly pace: (bytes: number) => Promise<void>;
   /** Asked at the end: false when the old files must stay the log's. */
@@ -52,14 +55,14 @@ async function writeAnew(
   old: readonly Segment[],
   made: Segment,
   rewriting: Rewriting,
-  pieceBytes = PIECE_BYTES,
+  pieceBytes = rewriting.pieceBytes ?? PIECE_BYTES,
 ): Promise<void> {
-  const writer = new SparseWriter(made);
-  const { isRemoved, pace } = rewriting;
+  const writer = new SparseWriter(made, rewriting.pieceBytes);
+  const { isForeign, isRemoved, pace } = rewriting;
   for (const segment of old) {
     while (writer.nextOffset < segment.nextOffset) {
       const stored = await segment.readStored(toOffset(writer.nextOffset), pieceBytes);
-      await writer.write(stored, { isRemoved, pace, end: segment.nextOffset });
+      await writer.write(stored, { isForeign, isRemoved, pace, end: segment.nextOffset });
     }
   }
   await writer.end();

@@ -20,12 +20,15 @@ import { HEADER_BYTES } from "./scan.ts";
 import type { Segment } from "./segment.ts";
 import { eachFrame, type StoredRuns } from "./stored-runs.ts";
 
-/** After this many bytes of frames, other work can run. */
 const STEP_BYTES = 256 * KIB;
 
-interface Selection {
+export interface Selection {
   /** Whether the record at that offset is left out. It is asked with rising offsets. */
   readonly isRemoved: (offset: number) => boolean;
+  /** Whether the record in [start, end) of `bytes` is left out too. */
+  readonly isForeign?:
+    | ((bytes: Uint8Array, start: number, end: number, offset: number) => boolean)
+    | undefined;
   /** Nothing from this offset on is written. */
   readonly end: number;
   /** Called after each step, with the bytes that it has read, decoded and written. */
@@ -35,17 +38,27 @@ interface Selection {
 /** Shared by all calls, which are synchronous. */
 const envelope = newEnvelope();
 
+/** {@link envelope} must be that of the frame. */
+function isForeignRecord({ bytes, firstOffset }: FrameBatch, { isForeign }: Selection): boolean {
+  return (
+    envelope.isRecord && isForeign?.(bytes, envelope.bodyAt, bytes.length, firstOffset) === true
+  );
+}
+
 /** Writes a segment that replaces others. It joins removed records, and compresses if the segment takes batch frames. */
 export class SparseWriter {
   readonly #segment: Segment;
   readonly #builder: BatchBuilder | undefined;
+  readonly #stepBytesMax: number;
   /** The offset after all that was added. */
   nextOffset: number;
   #run: RemovedRun | undefined;
   #unwritten: FrameBatch[] = [];
   #stepBytes = 0;
 
-  constructor(segment: Segment) {
+  /** @param stepBytesMax after this many bytes of frames, other work can run */
+  constructor(segment: Segment, stepBytesMax = STEP_BYTES) {
+    this.#stepBytesMax = stepBytesMax;
     this.#segment = segment;
     this.nextOffset = segment.base;
     this.#builder =
@@ -73,7 +86,7 @@ export class SparseWriter {
       if (batch === undefined) this.#addOrdinary(frame, end, selection);
       else await this.#addBatch(batch, bytes, { ...selection, end });
       this.nextOffset = end;
-      if (this.#stepBytes >= STEP_BYTES) await this.#endStep(selection.pace);
+      if (this.#stepBytes >= this.#stepBytesMax) await this.#endStep(selection.pace);
     }
   }
 
@@ -84,20 +97,26 @@ export class SparseWriter {
     const removed = new Set<number>();
     for (let offset = this.nextOffset; offset < end; offset += 1)
       if (selection.isRemoved(offset)) removed.add(offset);
+    const expand = () => expandBatch(decodeBatchFrame(frame), this.nextOffset, end);
+    const tested = selection.isForeign && expand();
+    for (const one of tested ? eachFrame(tested) : []) {
+      readHead(one.bytes, HEADER_BYTES, one.bytes.length, envelope);
+      if (isForeignRecord(one, selection)) removed.add(one.firstOffset);
+    }
     const isWhole = firstOffset === this.nextOffset && endOffset === end && removed.size === 0;
     if (isWhole && batch.codec !== UNCOMPRESSED && this.#builder !== undefined) {
-      this.#stepBytes += bytes.length;
+      this.#stepBytes += bytes.length + (tested?.bytes.length ?? 0);
       return this.#keep(singleFrame(withoutPadding(bytes, firstOffset), firstOffset));
     }
-    const frames = expandBatch(decodeBatchFrame(frame), this.nextOffset, end);
-    await this.#addAll(frames, { ...selection, isRemoved: (offset) => removed.has(offset) });
+    const isRemoved = (offset: number) => removed.has(offset);
+    await this.#addAll(tested ?? expand(), { ...selection, isRemoved, isForeign: undefined });
   }
 
-  #addOrdinary(frame: FrameBatch, end: number, { isRemoved }: Selection): void {
+  #addOrdinary(frame: FrameBatch, end: number, selection: Selection): void {
     this.#stepBytes += frame.bytes.length;
     readHead(frame.bytes, HEADER_BYTES, frame.bytes.length, envelope);
     const { appendTimeUs, isLastOfEntry: lastOfEntry, isRecord, raftIndex } = envelope;
-    if (isRecord && !isRemoved(frame.firstOffset)) {
+    if (isRecord && !selection.isRemoved(frame.firstOffset) && !isForeignRecord(frame, selection)) {
       this.#keep(frame);
       return;
     }

@@ -16,8 +16,12 @@ import type { RemovalFailures } from "./removal-failures.ts";
 /** What the cleaners of all topics together read and write. */
 const BYTES_PER_SECOND_MAX = 32 * MIB;
 
-/** After a split, only this part counts. All relatives read each segment twice in turn, so most reads come from the page cache. */
+/**
+ * After a split, the relatives together count this part of one partition's work. They read each segment in turn, so most
+ * reads come from the page cache. Each still counts the least part, because those reads take processor time.
+ */
 const DIVIDING_PART = 1 / 4;
+const DIVIDING_PART_MIN = 1 / 64;
 
 /**
  * A server cleans one topic with each worker, and the workers take turns. Each has an equal share of the memory for keys.
@@ -165,7 +169,7 @@ export class CleanerWorkers {
       const mayScan = machine.status.decodedBytes <= scanBytesMax;
       const isOnlyErasing = machine.keyEraser.isDue && !machine.isCompacting;
       let pacedBytes = 0;
-      const part = machine.divider.isDue && !machine.isCompacting ? DIVIDING_PART : 1;
+      const part = machine.divider.isDue && !machine.isCompacting ? dividingPartOf(replica) : 1;
       const pace = (bytes: number) => {
         pacedBytes += bytes;
         return this.#pace(replica, part * bytes);
@@ -338,6 +342,11 @@ export class CleanerWorkers {
       `The rewriting of segments is postponed: the disk has ${space.freeBytes} bytes free, but ${neededBytes} are needed for the new files and a margin for appends`,
     );
   }
+}
+
+function dividingPartOf({ machine }: LocalReplica): number {
+  const { count = 1, countBefore = 1 } = machine.state.lineage?.splits.at(-1) ?? {};
+  return Math.max(DIVIDING_PART_MIN, (DIVIDING_PART * countBefore) / count);
 }
 
 function largestSegmentBytes({ machine }: LocalReplica): number {

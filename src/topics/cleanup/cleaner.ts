@@ -25,6 +25,9 @@ const JOINED_BYTES_MAX = MIB;
 /** A smaller open segment is always overwritten in place, so that frequent erasures do not close a segment each. */
 const CLOSED_BYTES_MIN = 8 * MIB;
 
+/** What a rewrite after a split reads at once. Every relative reads the segment, and on a busy server each read waits for its turn. */
+const SHARED_PIECE_BYTES = MIB;
+
 /** A segment with a smaller uncompressed part is not worth rewriting. */
 const UNCOMPRESSED_PART_MIN = 1 / 16;
 
@@ -124,7 +127,7 @@ export class Cleaner {
       found.set(sweep, offsets);
       visit = { ...visit, removed: unionOf(visit.removed, offsets) };
     }
-    if (visit.compacts || visit.isShared || visit.removed.rangeCount > 0)
+    if (visit.compacts || visit.isForeign || visit.removed.rangeCount > 0)
       await this.#change(visit, pass);
     this.#owner.onRemoved(visit.removed);
     for (const [sweep, offsets] of found) await sweep.removed?.(offsets);
@@ -190,10 +193,10 @@ export class Cleaner {
   async #remove(visit: Visit, pass: Pass): Promise<void> {
     const topic = this.#topic;
     const { host } = pass;
-    const { compacts, first, end, removed, segments } = visit;
+    const { compacts, first, end, isForeign, removed, segments } = visit;
     const removal = { removed, pace: host.pace, mayReplace: this.#owner.mayReplace };
-    const planOf = ({ base, nextOffset }: SegmentInfo) =>
-      repairing(topic, () => topic.log.planRemoval(base, nextOffset, removal));
+    const planOf = ({ base, nextOffset }: SegmentInfo, planned = removal) =>
+      repairing(topic, () => topic.log.planRemoval(base, nextOffset, planned));
     const [only] = segments.length === 1 ? segments : [];
     let roomBytes = segments.reduce((sum, one) => sum + one.storeBytes + one.indexBytes, 0);
     const mayOverwrite = () => this.#owner.mayOverwrite() && !this.#owner.foreign.covers(first);
@@ -209,8 +212,12 @@ export class Cleaner {
         if (await repairing(topic, () => topic.log.overwrite(first, end, inPlace))) return;
       }
     } else if (await shortageOf(host, roomBytes)) {
+      const all = isForeign
+        ? unionOf(removed, await pass.select([[first, end]], isForeign))
+        : removed;
       roomBytes = 0;
-      for (const segment of segments) roomBytes += (await planOf(segment)).rewriteRoomBytes;
+      for (const segment of segments)
+        roomBytes += (await planOf(segment, { ...removal, removed: all })).rewriteRoomBytes;
     }
     await this.#rewrite(visit, roomBytes, host);
   }
@@ -218,11 +225,13 @@ export class Cleaner {
   /** @param roomBytes about the size of the new files */
   async #rewrite(visit: Visit, roomBytes: number, host: CleanerHost): Promise<void> {
     const { log, state } = this.#topic;
-    const { removed } = visit;
+    const { isForeign, removed } = visit;
     const write = async () => {
       const { first, end } = this.#close(visit, roomBytes, host);
       const rewriting = {
         isRemoved: (offset: number) => removed.has(offset),
+        isForeign,
+        pieceBytes: isForeign && SHARED_PIECE_BYTES,
         compresses: state.settings.compression === 1,
         pace: host.pace,
         mayReplace: this.#owner.mayReplace,
@@ -238,7 +247,7 @@ export class Cleaner {
       await host.save();
     };
     await host.withRoom(roomBytes, write).catch((error) => {
-      if (hasReason(error, "DISK_FULL") && (visit.compacts || visit.isShared))
+      if (hasReason(error, "DISK_FULL") && (visit.compacts || visit.isForeign))
         this.#lackedBytes = roomBytes;
       throw error;
     });

@@ -71,8 +71,8 @@ export class Divider implements Rule {
         }
         hasTurn = false;
         if (reached !== undefined) reached = visit.end;
-        visit.isShared = true;
-        return await pass.select([[visit.first, Math.min(visit.end, end)]], foreignTestOf(lineage));
+        visit.isForeign = foreignTestOf(lineage);
+        return new ExactRanges();
       },
       removed() {
         if (reached !== undefined && reached > from) advance(Math.min(reached, end));

@@ -1,6 +1,6 @@
 import type { SegmentInfo } from "../../storage/log-types.ts";
 import type { ExactRanges } from "../transactions/ranges.ts";
-import type { Pass } from "./pass.ts";
+import type { Pass, VisitRecord } from "./pass.ts";
 
 /** A reason to remove records. A rule changes no file: it tells the cleaner which offsets must go. */
 export interface Rule {
@@ -39,6 +39,9 @@ export interface Visit {
   readonly removed: ExactRanges;
   /** A rule sets this to have the segments rewritten, so that their space is freed and counts as compacted. */
   compacts: boolean;
-  /** A rule sets this to have the segments rewritten, because other partitions may share their files. */
-  isShared?: boolean;
+  /**
+   * A rule sets this to have the segments rewritten, because other partitions may share their files. The rewrite also omits the
+   * records that it selects, which saves a read to find them.
+   */
+  isForeign?: VisitRecord<boolean>;
 }

@@ -13,6 +13,7 @@ import { countAll } from "../../../src/client-core/removals.ts";
 import { makeRandom } from "../../../src/testing/random.ts";
 import { isRunning } from "../../../src/testing/sim-machine.ts";
 import { Divider } from "../../../src/topics/cleanup/divider.ts";
+import { Pass } from "../../../src/topics/cleanup/pass.ts";
 import { KeyEraser } from "../../../src/topics/erasure/key-eraser.ts";
 import { totalBytesOf } from "../../../src/topics/state/record-sizes.ts";
 import { failsWith, filesWith, type PartitionedClients, simulated } from "./partitioned-clients.ts";
@@ -329,6 +330,23 @@ test("a split is cleaned with less free space than the topic takes, also if it i
       // A new file of the journal takes 320 KiB of this.
       machine.setRoom(800_000);
       await chat.whenDivided();
+      assert.deepEqual(await chat.readKeys(), KEYS);
+    },
+    1,
+  ));
+
+test("the rewrite itself finds the foreign records, also in compressed batches", (t) =>
+  simulated(
+    10,
+    1,
+    async (world) => {
+      const chat = await createChat(world, { compression: true });
+      const [{ machine } = assert.fail()] = chat.replicas();
+      await world.until(() => machine.status.decodedBytes > 1.5 * machine.status.diskBytes);
+      const { mock } = t.mock.method(Pass.prototype, "pieces");
+      await chat.split();
+      await chat.whenDivided();
+      assert.equal(mock.callCount(), 0);
       assert.deepEqual(await chat.readKeys(), KEYS);
     },
     1,

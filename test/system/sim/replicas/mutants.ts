@@ -71,7 +71,7 @@ export const REPLICA_MUTANTS: Readonly<Record<string, Mutant>> = {
     edits: [
       [
         CLEANER,
-        "if (visit.compacts || visit.isShared || visit.removed.rangeCount > 0)",
+        "if (visit.compacts || visit.isForeign || visit.removed.rangeCount > 0)",
         "$& if (!visit.segments[0].isOpen)",
       ],
     ],
