@@ -55,7 +55,6 @@ const ADVICE: readonly (readonly [RegExp, Advice])[] = [
   [/Set (\w+) to true/, (one, field) => ({ ...one, [field]: true })],
   [/set (\w+) to (\d+)/, (one, field, value) => ({ ...one, [field]: value })],
   [/\((\w+_groups) in the API\)/, (one, field) => ({ ...one, [field]: !one[field] })],
-  [/set (\w+) to \w+ \((\w+) in the API\)/, (one, field, value) => ({ ...one, [field]: value })],
   [
     /the (order) per key \((\w+) in/,
     (one, field, value) => ({ ...one, settings: { [field]: value } }),
@@ -129,8 +128,10 @@ test("the advice about values, offsets, groups and growth works", async (t) => {
     ["TopicService/UpdateTopic", { topic, settings: { retentionAge: "7d" } }],
     ["TopicService/UpdateTopic", { topic, settings: { retentionAge: "0" } }],
     ["TopicService/UpdateTopic", { topic, updateMask: "retention_age,max_record_bytes" }],
-    ["TopicService/AddPartitions", { topic: "small", partitions: 2 }],
-    ["LogService/Produce", { topic: "small", records: [{}], topic_id: topicId }],
   ];
   for (const call of mistakes) assert.notEqual(await follow(...call), 0, JSON.stringify(call));
+  await succeed("TopicService/AddPartitions", { topic: "small", partitions: 2 });
+  const outdated = { topic: "small", topic_id: topicId };
+  await succeed("LogService/Produce", { ...outdated, records: [{}] });
+  assert.notEqual(await follow("LogService/Consume", outdated), 0);
 });
