@@ -1,5 +1,4 @@
 // @tiers ci
-// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

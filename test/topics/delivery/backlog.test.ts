@@ -1,5 +1,4 @@
 // @tiers ci
-// @runtimes bun node
 
 // A group whose keys are behind its position: what it reads to catch up, and the lag that it reports.
 import assert from "node:assert/strict";

@@ -1,5 +1,4 @@
 // @tiers ci
-// @runtimes bun node
 
 // A group on a node, from a seed: keys of which some have most records, appends of all sizes that do not pause, and
 // members that take much, are slow, fail records and lose them. So keys fall far behind while deliveries share the

@@ -1,5 +1,4 @@
 // @tiers ci
-// @runtimes bun node
 
 // How often a group delivers while small appends come without a pause.
 import assert from "node:assert/strict";

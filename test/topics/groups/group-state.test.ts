@@ -1,5 +1,4 @@
 // @tiers ci release
-// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
