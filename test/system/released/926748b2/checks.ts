@@ -41,9 +41,11 @@ export const COMMON_CHECKS: Checks = {
     yield list(session, "ListDelayed", { topic: "later" }, ["offset", "dueTimeUnixUs"]);
   },
   async *"a grown topic grows again, and its group reads all partitions"(session) {
+    // The group orders by key, so it must catch up first.
+    const earlier = await session.cli("consume", "grown", "--group", "all");
     await session.cli("topic", "add-partitions", "grown", "--total", "4");
     await session.cli("produce", "grown", "--partition", "3", "-m", "Third 3");
-    yield (await session.cli("consume", "grown", "--group", "all")).toSorted();
+    yield [...earlier, ...(await session.cli("consume", "grown", "--group", "all"))].toSorted();
   },
   async *"Kafka's clients see the append times"(session) {
     const { records } = await fetchFrom(await session.kafka(), "stamped", 0);
