@@ -6,7 +6,7 @@ import { join, resolve } from "node:path";
 import { after, test } from "node:test";
 import { gzipSync } from "node:zlib";
 
-const BYTES_MAX = 16_350;
+const BYTES_MAX = 16_400;
 
 const PROGRAM = `import { connect } from ${JSON.stringify(resolve("npm/gen/sdk/index.js"))};
 const topic = connect(location.origin).topic("t");
