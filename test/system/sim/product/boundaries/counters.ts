@@ -105,8 +105,8 @@ export function countersAt(boundary: number): Readonly<Record<string, Counter>> 
         [PARTITION, "extent: { segments: [] }", "extent: emptyExtent(state.nextOffset)"],
         [PARTITION, "Log.begin(options", "$&, state.nextOffset"],
         ["src/storage/log.ts", "toOffset(0))];", "arguments[1])];"],
-        [PARTITION, "state, !isEmpty", "$&, firstOffsetOf(entry)"],
-        [REPLICA_FILES, "isDirectorySynced: boolean,", "$& base = 0"],
+        [PARTITION, "state, !isEmpty", "$&, undefined, firstOffsetOf(entry)"],
+        [REPLICA_FILES, '"nextOffset" | "extent">,', "$& base = 0"],
         [REPLICA_FILES, "startOffset: 0", "startOffset: base"],
         [REPLICA_FILES, "nextOffset: 0", "nextOffset: base"],
         [
