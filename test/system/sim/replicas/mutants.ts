@@ -22,8 +22,13 @@ export const REPLICA_MUTANTS: Readonly<Record<string, Mutant>> = {
     edits: [
       [
         MACHINE,
-        "return !this.#received.isUnfinished && ",
-        "return this.#received.firstOffset === 0 && ",
+        "return this.mayReplaceFiles && this.#log.hasRoom",
+        "return this.#received.firstOffset === 0 && this.#log.hasRoom",
+      ],
+      [
+        MACHINE,
+        "if (!this.mayReplaceFiles) return false;",
+        "if (this.#received.firstOffset > 0) return false;",
       ],
       [
         MACHINE,
