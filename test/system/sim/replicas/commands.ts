@@ -210,6 +210,7 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
   "transaction passed-on": [
     1,
     (turn) =>
+      turn.isCurrent &&
       turn.proposeToTransaction({ kind: "passed-on", key: { coordinatorId: 1, number: 1 } }),
   ],
   "transaction pack-producers": [
