@@ -1,7 +1,9 @@
 import { topicDir } from "../../../../../src/storage/layout.ts";
 import { makeRandom } from "../../../../../src/testing/random.ts";
 import { SimFileSystem } from "../../../../../src/testing/sim-file-system.ts";
+import type { Machine } from "../../../../../src/testing/sim-machine.ts";
 import type { ActorContext, Feature } from "../actor-context.ts";
+import type { Host } from "../cluster.ts";
 import { type CommandResult, proglog } from "../command-line.ts";
 import { findDifference, latestByKey } from "../compare.ts";
 import { describe, type Entry, type Moment, type TopicHistory } from "../history.ts";
@@ -28,20 +30,6 @@ export const IMPORTS: Feature = {
     const host = world.cluster.addHost("import");
     const admin = host.services(world.cluster.administratorToken);
 
-    const runImport = async ({ files }: StoppedReplica, name: string): Promise<CommandResult> => {
-      const undo = simulateDirectory(SimFileSystem.fromDump(makeRandom(1), files));
-      // Before it connects, the command asks the real file system whether the directory exists.
-      const opened = Promise.withResolvers<void>();
-      world.realWork = opened.promise;
-      try {
-        const words = ["log", "import", import.meta.dirname, name];
-        return await proglog(world, host, words, { onConnect: opened.resolve });
-      } finally {
-        opened.resolve();
-        undo();
-      }
-    };
-
     const importTopic = async () => {
       const like =
         [STREAM_TOPIC, "accounts"][world.ledger.imported.size % 3] ?? world.pick(STANDING_TOPICS);
@@ -52,7 +40,7 @@ export const IMPORTS: Feature = {
       const name = `imported-${world.ledger.imported.size + 1}`;
       world.ledger.imported.add(name);
       await createTopic(world, admin, name, like);
-      const { exitCode } = await runImport(replica, name);
+      const { exitCode } = await runImport(world, host, replica.files, name);
       const [topic] = world.witness.named(name);
       if (exitCode === 0 && topic !== undefined) {
         const difference = findImportDifference(source, replica, topic);
@@ -76,16 +64,33 @@ export const IMPORTS: Feature = {
   },
 };
 
-/** @returns undefined when the server did not stop cleanly */
-async function stopReplica(
+/** Imports the files of a topic's directory. Only one import may run at a time. */
+export async function runImport(
   world: ActorContext,
-  { id }: TopicHistory,
-): Promise<StoppedReplica | undefined> {
-  const machine = world.pick(world.cluster.machines);
+  host: Host,
+  files: ReadonlyMap<string, Uint8Array>,
+  name: string,
+): Promise<CommandResult> {
+  const undo = simulateDirectory(SimFileSystem.fromDump(makeRandom(1), files));
+  // Before it connects, the command asks the real file system whether the directory exists.
+  const opened = Promise.withResolvers<void>();
+  world.realWork = opened.promise;
+  try {
+    const words = ["log", "import", import.meta.dirname, name];
+    return await proglog(world, host, words, { onConnect: opened.resolve });
+  } finally {
+    opened.resolve();
+    undo();
+  }
+}
+
+/**
+ * Stops a server and starts it again.
+ * @returns the files that each partition had in between, by its ID; undefined when the server did not stop cleanly
+ */
+export async function restartCleanly(machine: Machine) {
   const { life } = machine;
-  const state = world.cluster.nodeOf(machine)?.work.replicas.get(id)?.machine.state;
-  if (life?.server === undefined || state === undefined || state.isRestoring) return undefined;
-  const earliestOffset = state.startOffset;
+  if (life?.server === undefined) return undefined;
   const isClean = await Promise.race([
     life.server.close().then(
       () => true,
@@ -94,13 +99,33 @@ async function stopReplica(
     life.over.then(() => false),
   ]);
   if (!isClean || machine.life !== life) return undefined;
-  const dir = `${topicDir(id)}/`;
-  const files = new Map<string, Uint8Array>();
-  for (const [path, bytes] of machine.disk.dump())
-    if (path.startsWith(dir)) files.set(path.slice(dir.length), bytes);
+  const dump = [...machine.disk.dump()];
   machine.kill();
   machine.start();
-  return { files, earliestOffset, firstOffset: state.startOffset, nextOffset: state.stableOffset };
+  return (id: number): ReadonlyMap<string, Uint8Array> => {
+    const dir = `${topicDir(id)}/`;
+    const own = dump.filter(([path]) => path.startsWith(dir));
+    return new Map(own.map(([path, bytes]) => [path.slice(dir.length), bytes]));
+  };
+}
+
+async function stopReplica(
+  world: ActorContext,
+  { id }: TopicHistory,
+): Promise<StoppedReplica | undefined> {
+  const machine = world.pick(world.cluster.machines);
+  const state = world.cluster.nodeOf(machine)?.work.replicas.get(id)?.machine.state;
+  if (state === undefined || state.isRestoring) return undefined;
+  const earliestOffset = state.startOffset;
+  const files = (await restartCleanly(machine))?.(id);
+  return (
+    files && {
+      files,
+      earliestOffset,
+      firstOffset: state.startOffset,
+      nextOffset: state.stableOffset,
+    }
+  );
 }
 
 /** The import has the replica's records, in order within each partition, with new offsets and times. Reads check the state of streams. */

@@ -22,7 +22,8 @@ const { PRODUCE, CONSUME, MANAGE, READ, APPEND, WORK, DELETE } = Action;
 const OWN_KEY = "a";
 
 /** A revocation takes effect within a second, or on a server without a majority after 10 seconds more. */
-const revocationUs = ({ cluster }: ActorContext) => (cluster.machines.length === 1 ? 1e6 : 11e6);
+export const revocationUs = ({ cluster }: ActorContext) =>
+  cluster.machines.length === 1 ? 1e6 : 11e6;
 
 interface Grant {
   readonly actions: Action[];
@@ -71,7 +72,7 @@ interface Operation {
 }
 
 /** The failure of an operation that does not throw. */
-class Unsuccessful {
+export class Unsuccessful {
   /** The server has refused the caller. */
   readonly isDenied: boolean;
 
@@ -80,16 +81,16 @@ class Unsuccessful {
   }
 }
 
-const DENIALS: readonly unknown[] = ["ACCESS_DENIED", "CREDENTIALS_INVALID"];
+export const DENIALS: readonly unknown[] = ["ACCESS_DENIED", "CREDENTIALS_INVALID"];
 
-function failureOf(response: PlainResponse | undefined): Unsuccessful | undefined {
+export function failureOf(response: PlainResponse | undefined): Unsuccessful | undefined {
   if (response !== undefined && response.status < 300) return undefined;
   return new Unsuccessful(response?.status === 401 || response?.status === 403);
 }
 
 /** Sends a Kafka request to the servers in turn, until one leads the partition. @param send returns the error code */
-async function atKafkaLeader(
-  { kafka }: Holder,
+export async function atKafkaLeader(
+  { kafka }: Pick<Holder, "kafka">,
   send: (address: string) => Promise<string | undefined>,
 ): Promise<Unsuccessful | undefined> {
   kafka.isRejected = false;
