@@ -22,11 +22,12 @@ const LETTERS_AT_ONCE = 10_000;
  */
 export function keepsJobs(
   { replica }: LedGroups,
-  { position }: GroupState,
+  { position, skippingTo }: GroupState,
   to: number,
   { skipsUnfinished = false, isToTime = false }: MoveOptions,
 ): boolean {
-  if (skipsUnfinished || to > position) return false;
+  // A move replaces one that waits for running jobs, and must not revive what that has skipped.
+  if (skipsUnfinished || to > position || to <= skippingTo) return false;
   return to < position || isToTime || to < replica.state.stableOffset;
 }
 

@@ -225,6 +225,11 @@ export class GroupState {
     return this.#data.isMoving;
   }
 
+  /** The pending seek will skip the unfinished records below this offset. It is -1 without such a seek. */
+  get skippingTo(): number {
+    return this.#data.isRewind ? -1 : this.#data.moveTo;
+  }
+
   /** The time of the last command, by the groups' clock. */
   get nowMs(): number {
     return this.#data.nowMs;

@@ -51,6 +51,18 @@ for (const isPowerCut of [false, true]) {
   });
 }
 
+test("a move back does not revive the jobs that a pending move has skipped", async () => {
+  const queue = await Queue.start(SETTINGS);
+  for (const key of "aab") await queue.append(key);
+  const running = await queue.receive(1);
+  await queue.drain();
+  assert.equal((await queue.topic.groups.move("g", 3)).skippedRecords, 2);
+  await queue.topic.groups.move("g", 2);
+  await settle(queue.topic, "g", running, FAILED);
+  assert.deepEqual(await queue.states(0, 1, 2), ["moved-past", "moved-past", "queued"]);
+  await queue.stop();
+});
+
 test("a move back keeps packed dead letters that were retried, and the jobs behind them", async () => {
   const queue = await Queue.start(SETTINGS);
   const records = Array.from({ length: 200 }, (_, at) => keyed(`k${at}`, ""));
