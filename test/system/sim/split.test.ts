@@ -12,8 +12,8 @@ import { isAtLeast } from "../../support/tier.ts";
 import { runProduct } from "./product/run.ts";
 import { SPLIT_FEATURES } from "./product/splits/features.ts";
 
-/** Odd seeds have one server, even ones three. */
-const SEEDS = isAtLeast("release") ? [1, 2, 3, 4, 6] : [1, 2];
+/** Odd seeds have one server, even ones three. The first two have every feature between them, and the last two each have all. */
+const SEEDS = isAtLeast("release") ? [1, 2, 3, 4, 5, 6] : [1, 2];
 /** These run only as long as a rare operation has not happened. */
 const SPARE_SEEDS = Array.from({ length: 10 }, (_, at) => 7 + at);
 const SECONDS = 20;

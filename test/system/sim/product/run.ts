@@ -24,7 +24,7 @@ import {
 import { type MinorityOptions, minorityFeatures } from "./minority/features.ts";
 import { type Overload, overload } from "./overload/feature.ts";
 import { replace, simulateProcess } from "./process.ts";
-import { SPLIT_FEATURES } from "./splits/features.ts";
+import { splitFeaturesOf } from "./splits/features.ts";
 import { observeSteps } from "./transactions/steps.ts";
 
 /** The simulated time for which the actors work under faults. */
@@ -58,7 +58,7 @@ export interface ProductOptions {
   readonly isKafkaOnly?: boolean;
   /** Runs only {@link GROWTH_FEATURES}. */
   readonly isGrowthOnly?: boolean;
-  /** Runs only {@link SPLIT_FEATURES}. */
+  /** Runs only {@link splitFeaturesOf}. */
   readonly isSplitOnly?: boolean;
   /** Runs only {@link KEY_FEATURES}. */
   readonly isKeysOnly?: boolean;
@@ -191,7 +191,7 @@ function featuresOf(
   if (options.script !== undefined) return [options.script];
   if (options.attacks !== undefined) return archiveFeatures(options.attacks);
   if (options.isSettingsOnly) return [drawnSettings({ hasKeyFeatures: seed % 2 === 0 })];
-  if (options.isSplitOnly) return SPLIT_FEATURES;
+  if (options.isSplitOnly) return splitFeaturesOf(seed);
   if (options.isKeysOnly) return KEY_FEATURES;
   if (options.isTtlOnly) return TTL_FEATURES;
   if (options.isQueuesOnly) return QUEUE_FEATURES;

@@ -2,7 +2,7 @@ import { createAdmin } from "proglog/admin";
 import type { Feature } from "../actor-context.ts";
 import { isSame } from "../compare.ts";
 import { describe, type Entry, fromClient, idOf, type TopicHistory } from "../history.ts";
-import { KafkaClient } from "../kafka/client.ts";
+import { historyOf, KafkaClient, type Place } from "../kafka/client.ts";
 import { ShareMember, startAtOldest } from "../kafka/share-member.ts";
 import { GROUP_GAP } from "../keys/counts.ts";
 import { TopicMember } from "./topic-member.ts";
@@ -92,7 +92,10 @@ export const groups = ({ hasShareMember }: { hasShareMember: boolean }): Feature
       return isDone;
     };
 
-    const handleShared = async (topic: TopicHistory, entry: Entry, attempt: number) => {
+    const handleShared = async (place: Place, entry: Entry, attempt: number) => {
+      const topic = historyOf(world, place);
+      if (topic === undefined)
+        throw new Error(`A ShareFetch has records of the unknown ${place.name}`);
       const [stored] = topic.deliveredBetween(entry.offset, entry.offset + 1);
       const topics = stored && describe(stored) === describe(entry) ? [topic] : [];
       world.count("group record handled by a share member");

@@ -3,7 +3,7 @@ import type { Feature } from "../actor-context.ts";
 import { RECORD_TOPICS } from "../topics.ts";
 
 /** After this time, a repaired server reaches its peers again. */
-const REJOIN_US = 1_500_000;
+export const REJOIN_US = 1_500_000;
 
 /** Makes replicas fetch records from their peers: it corrupts the files of one server, and removes and adds replicas. */
 export const REPLICA_FAULTS: Feature = {

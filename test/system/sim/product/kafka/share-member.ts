@@ -12,13 +12,13 @@ import {
 import { readBatches } from "../../../../kafka/support/batches.ts";
 import { GROUP_RESOURCE } from "../../../../kafka/support/shares.ts";
 import type { ActorContext } from "../actor-context.ts";
-import { describe, type Entry, type TopicHistory } from "../history.ts";
-import { codeOf, historyOf, type KafkaClient, type Place, RETRIABLE } from "./client.ts";
+import { describe, type Entry } from "../history.ts";
+import { codeOf, type KafkaClient, type Place, RETRIABLE } from "./client.ts";
 import { CoordinatorClient } from "./coordinator-client.ts";
 import { toEntry } from "./reader.ts";
 
 /** @returns whether the record is done */
-type Handler = (topic: TopicHistory, entry: Entry, attempt: number) => Promise<boolean>;
+type Handler = (place: Place, entry: Entry, attempt: number) => Promise<boolean>;
 
 /** Makes the consumer groups that are created for a share group begin with the oldest record. */
 export async function startAtOldest(admin: KafkaClient, resourceName: string): Promise<void> {
@@ -37,6 +37,8 @@ export async function startAtOldest(admin: KafkaClient, resourceName: string): P
 
 /** A member of a share group. It works on one partition at a time, in short sessions. */
 export class ShareMember {
+  /** Called when the server has confirmed that a record is done. */
+  onAccepted: ((entry: Entry) => void) | undefined;
   readonly #client: KafkaClient;
   readonly #world: ActorContext;
   readonly #coordinator: CoordinatorClient;
@@ -72,6 +74,7 @@ export class ShareMember {
   async #work(place: Place, leader: string): Promise<void> {
     const client = this.#client;
     let acknowledgementBatches: AcknowledgementBatch[] = [];
+    let done: Entry[] = [];
     const requestOf = (shareSessionEpoch: number) => {
       const partitions = [{ partitionIndex: place.index, acknowledgementBatches }];
       return {
@@ -98,11 +101,13 @@ export class ShareMember {
             "REQUEST_TIMED_OUT",
           ]);
       }
+      if (response.errorCode === 0 && fetched?.acknowledgeErrorCode === 0)
+        for (const entry of done) this.onAccepted?.(entry);
       acknowledgementBatches = [];
       // A member that closes fails what it has fetched ahead, which must not use up a record's attempts.
       const isNew = fetched?.acquiredRecords.every(({ deliveryCount }) => deliveryCount === 1);
       if (fetched === undefined || (this.#world.chance(0.1) && isNew)) break;
-      acknowledgementBatches = await this.#process(place, fetched);
+      ({ batches: acknowledgementBatches, done } = await this.#process(place, fetched));
     }
     await client.call(leader, SHARE_ACKNOWLEDGE, requestOf(-1));
   }
@@ -111,23 +116,24 @@ export class ShareMember {
   async #process(
     place: Place,
     { acquiredRecords, records }: ShareFetchResponse["responses"][0]["partitions"][0],
-  ): Promise<AcknowledgementBatch[]> {
-    const topic = historyOf(this.#world, place);
+  ): Promise<{ batches: AcknowledgementBatch[]; done: Entry[] }> {
     const batches = [];
+    const done = [];
     for (const entry of readBatches(records).records.map(toEntry)) {
       const { offset } = entry;
       const range = acquiredRecords.find(
         (one) => one.firstOffset <= offset && offset <= one.lastOffset,
       );
-      if (topic === undefined || range === undefined)
+      if (range === undefined)
         throw new Error(`A ShareFetch of ${place.name} has ${describe(entry)} without a lease`);
-      const isDone = await this.#handle(topic, entry, range.deliveryCount);
+      const isDone = await this.#handle(place, entry, range.deliveryCount);
+      if (isDone) done.push(entry);
       batches.push({
         firstOffset: offset,
         lastOffset: offset,
         acknowledgeTypes: [ACKNOWLEDGE_TYPES[isDone ? "accept" : "release"]],
       });
     }
-    return batches;
+    return { batches, done };
   }
 }
