@@ -32,7 +32,6 @@ import {
 } from "../../storage/record-block.ts";
 import type { SummedRange } from "../../storage/record-checksum.ts";
 import { checkRestoredBlock, checkRestoredState } from "../../topics/backup/restore-limits.ts";
-import { checkLineage } from "../../topics/backup/restored-lineage.ts";
 import { captureStable } from "../../topics/backup/stable-state.ts";
 import { outOfRange, refusalError, topicRestoring } from "../../topics/definitions/errors.ts";
 import type { TopicSettings } from "../../topics/definitions/settings.ts";
@@ -48,7 +47,7 @@ import {
   STATE_BYTES_MAX,
   wholeState,
 } from "../../topics/state/restore-point.ts";
-import { splitCountOf } from "../../topics/state/splits.ts";
+import { checkLineage, splitCountOf } from "../../topics/state/splits.ts";
 import type {
   EndedRestore,
   RangeVerdict,

@@ -1,6 +1,6 @@
 /* The splits that a partition has come from, and which of its older records are still its own (ADR 109). */
 
-import { encodeText } from "../../base/bytes.ts";
+import { encodeText, MalformedBytesError } from "../../base/bytes.ts";
 import { type Decoded, FLAG, INTEGER, listOf, struct } from "../../base/codec.ts";
 import { partitionOfId, partitionOfKey } from "../../base/partitions.ts";
 import { type FoundCopy, findAnyCopy } from "../delays/copies.ts";
@@ -32,6 +32,17 @@ export const LINEAGE = struct({
 });
 
 export type Lineage = Decoded<typeof LINEAGE>;
+
+/** A lineage decides which records are hidden and removed. @throws MalformedBytesError unless it fits the partition */
+export function checkLineage({ partition, splits }: Lineage, index: number, count: number): void {
+  const isChain = splits.every((split, at) => {
+    const { offset = 0, count: countBefore = split.countBefore } = splits[at - 1] ?? {};
+    const isMultiple = split.count > countBefore && split.count % countBefore === 0;
+    return split.offset >= offset && split.countBefore === countBefore && isMultiple;
+  });
+  if (isChain && partition === index && splits.at(-1)?.count === count) return;
+  throw new MalformedBytesError(`Its splits do not lead to partition ${index} of ${count}`);
+}
 
 /** No record from this offset on is foreign. */
 export function splitOffsetOf(lineage: Lineage | undefined): number {
