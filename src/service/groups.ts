@@ -190,8 +190,8 @@ export function settledTopic(node: NodeSource, request: TopicRequest, topicId = 
 }
 
 /** @throws NOT_LEADER while the partition still lists what a split has given to others. The request is then routed again */
-export function checkPruned({ info, jobs }: Partition): void {
-  if (jobs.lineage?.isPruned === false) throw notLeader(info.name, undefined);
+export function checkPruned({ info, splitGate }: Partition): void {
+  if (splitGate?.lineage?.isPruned === false) throw notLeader(info.name, undefined);
 }
 
 export const SETTLE = operation(TO_SETTLE, async (node, request: SettleRequest) => {
@@ -243,7 +243,7 @@ export const RECEIVE = {
     };
     const result = await receiveReserved(topic, call, context);
     const settings = topic.groups.settingsOf(call.group);
-    return { result, topic: topic.info, settings, lineage: topic.jobs.lineage };
+    return { result, topic: topic.info, settings, lineage: topic.splitGate?.lineage };
   },
 };
 

@@ -6,7 +6,7 @@ import { refusalError, refuse } from "../topics/definitions/errors.ts";
 import type { CancelCall, Job, JobAddress, RescheduleCall } from "../topics/groups/jobs/job.ts";
 import type { StoredRecord } from "../topics/records/reads.ts";
 import { originOf } from "../topics/state/splits.ts";
-import type { PartitionJobs } from "../topics/topics.ts";
+import type { Partition } from "../topics/topics.ts";
 import { wideUse } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";
 import { settledTopic, TO_SETTLE, useOfGroup } from "./groups.ts";
@@ -38,7 +38,7 @@ export interface JobResult extends Job {
 
 function jobOperation<Request extends JobRequest>(
   rule: Rule<Request>,
-  serve: (jobs: PartitionJobs, request: Request, context: RequestContext) => Promise<JobResult>,
+  serve: (topic: Partition, request: Request, context: RequestContext) => Promise<JobResult>,
 ): Operation<Request, JobResult> {
   // A job that was appended while its topic had one partition keeps its address.
   const routed: Rule<Request> = {
@@ -49,7 +49,7 @@ function jobOperation<Request extends JobRequest>(
   return operation(routed, async (node, request: Request, context): Promise<JobResult> => {
     const topic = settledTopic(node, request, request.topicId);
     await topic.confirm({ caller: context });
-    const job = await serve(topic.jobs, request, context).catch((thrown: unknown) => {
+    const job = await serve(topic, request, context).catch((thrown: unknown) => {
       const state = hasReason(thrown, "JOB_NOT_WAITING") ? thrown.metadata["state"] : undefined;
       if (state === "unknown" || state === "canceled")
         referToHeirs(topic, request.offset, { isCanceled: state === "canceled" });
@@ -64,7 +64,7 @@ function jobOperation<Request extends JobRequest>(
       blockingOffset === undefined
         ? undefined
         : await topic.jobs.identityAt(blockingOffset).catch(rethrowBug);
-    const [{ lineage }, appended] = [topic.jobs, originalOffset ?? offset];
+    const [lineage, appended] = [topic.splitGate?.lineage, originalOffset ?? offset];
     const identity = printJobId(lineage ? originOf(lineage, appended) : partition, appended);
     return { ...job, partition, identity, ...(blockingJob && { blockingJob }) };
   });
@@ -91,9 +91,9 @@ export const GET_JOB = jobOperation(
   withUse(FROM_LEADER, (request: GetRequest) =>
     request.includesRecord ? wideUse("read the record of a job") : useOfGroup(request),
   ),
-  async (jobs, request, context) => {
+  async ({ jobs, splitGate }, request, context) => {
     // The call may have waited in another partition, or before a split.
-    const waitedMs = jobs.lineage ? context.server.clock.monotonicMs() - context.startMs : 0;
+    const waitedMs = splitGate?.lineage ? context.server.clock.monotonicMs() - context.startMs : 0;
     const waitMs = Math.min(request.waitMs, CONSUME_WAIT_MS_MAX) - waitedMs;
     if (waitMs > 0) context.cancelIfClientEnds();
     const job = await jobs.get(request, waitMs, context, context.server.draining);
@@ -104,10 +104,10 @@ export const GET_JOB = jobOperation(
 
 export const CANCEL_JOB = jobOperation<TopicRequest & CancelCall>(
   TO_LEADER,
-  (jobs, request, context) => jobs.cancel(request, context),
+  ({ jobs }, request, context) => jobs.cancel(request, context),
 );
 
 export const RESCHEDULE_JOB = jobOperation<TopicRequest & RescheduleCall>(
   TO_LEADER,
-  (jobs, request, context) => jobs.reschedule(request, context),
+  ({ jobs }, request, context) => jobs.reschedule(request, context),
 );

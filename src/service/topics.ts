@@ -60,7 +60,7 @@ export const GET_TOPIC = operation(
       compaction,
       keyErasure: await node.view.keyErasureOf(info.id),
       split: topic.splitGate?.hasSplit ? await node.view.splitStatusOf(info.id) : undefined,
-      lineage: topic.splitGate?.hasSplit ? topic.jobs.lineage : undefined,
+      lineage: topic.splitGate?.lineage,
       deduplication,
       hasArchivedName: topic.hasArchivedName === true,
       archive: node.view.archiveStatusOf(info.id),

@@ -183,7 +183,7 @@ function changing<Request extends OffsetsRequest>(
     const { routedIn, topicId } = request;
     const topic = settledTopic(node, request, topicId);
     const offsets = checkOffsets(request.offsets, "offsets");
-    const [firstSplit] = topic.jobs.lineage?.splits ?? [];
+    const [firstSplit] = topic.splitGate?.lineage?.splits ?? [];
     if (routedIn !== undefined && (offsets.at(-1) ?? -1) >= (firstSplit?.offset ?? 0))
       throw offsetNeedsPartition(routedIn);
     const count = await change(topic, { ...request, offsets }, caller);

@@ -72,7 +72,7 @@ export class JobsHandle implements PartitionJobs {
     this.#led.replica.onApplied = () => this.#waiters.changed();
   }
 
-  get lineage(): Lineage | undefined {
+  get #lineage(): Lineage | undefined {
     return this.#led.replica.state.lineage;
   }
 
@@ -88,9 +88,9 @@ export class JobsHandle implements PartitionJobs {
       const { job, place, state } = await this.#find(address, caller);
       const leftMs = Math.ceil(endMs - led.clock.monotonicMs());
       if (hasEnded(job) || leftMs <= 0) return job;
-      const { lineage } = this;
+      const lineage = this.#lineage;
       const now = () =>
-        led.table.get(address.group)?.state === state && lineage === this.lineage
+        led.table.get(address.group)?.state === state && lineage === this.#lineage
           ? jobAt(led, state, place)
           : undefined;
       const isOver = (current = now()) => current === undefined || hasEnded(current);
@@ -107,9 +107,9 @@ export class JobsHandle implements PartitionJobs {
       if (caller.reason !== undefined) throw caller.reason;
       const { state } = led.group(address.group);
       led.checkPruned();
-      const { lineage } = this;
+      const lineage = this.#lineage;
       const place = await caller.reserving(() => locate(led, address, caller));
-      const isSame = led.group(address.group).state === state && lineage === this.lineage;
+      const isSame = led.group(address.group).state === state && lineage === this.#lineage;
       const job = isSame && jobAt(led, state, place);
       if (job) return { job, place, state };
     }

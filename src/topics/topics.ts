@@ -63,7 +63,6 @@ import type {
 import type { PartitionChanges } from "./replica/changes.ts";
 import type { SplitGate } from "./replica/split-gate.ts";
 import type { Schedules } from "./schedules/schedules.ts";
-import type { Lineage } from "./state/splits.ts";
 import type { Enlistment } from "./transactions/commands.ts";
 import type { TransactionTable } from "./transactions/table.ts";
 
@@ -546,7 +545,6 @@ export interface RetryingRecord extends FailedRecord {
 
 /** The records of one topic as jobs. The methods of `GroupService` with the same names state the rules and the errors. */
 export interface PartitionJobs {
-  readonly lineage: Lineage | undefined;
   /** Waits up to `waitMs` for the end of the job. */
   get(job: JobAddress, waitMs: number, caller: JobCaller, draining: AbortSignal): Promise<Job>;
   cancel(call: CancelCall, caller: JobCaller): Promise<Job>;

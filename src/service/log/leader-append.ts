@@ -65,7 +65,7 @@ export function appendAtLeader(
 
 /** A duplicate gets the position that its original got, although a split may have given that record to this partition. */
 function asFirstAppended(done: Acknowledgement, topic: Partition, batch: LeaderBatch): Produced {
-  const { lineage } = topic.jobs;
+  const lineage = topic.splitGate?.lineage;
   if (lineage === undefined || done.duplicates === undefined) return done;
   const moved = done.duplicates
     .map((one) => ({ ...one, partition: originOf(lineage, one.offset) }))

@@ -36,11 +36,11 @@ export type HeirAddress = Required<Pick<TopicRequest, "topic" | "topicId">>;
  * @throws WRONG_PARTITION with a {@link Report}, if another partition may have inherited the record at `offset`
  */
 export function referToHeirs(
-  { jobs, partition }: Partition,
+  { partition, splitGate }: Partition,
   offset: number,
   { count = 0, isCanceled = false } = {},
 ): void {
-  const { lineage } = jobs;
+  const lineage = splitGate?.lineage;
   if (lineage === undefined || partition === undefined || offset >= splitOffsetOf(lineage)) return;
   const { id: topicId, name: topic, partitionCount } = partition.topic;
   const splits = lineage.splits.map((one) => `${one.offset}/${one.countBefore}`).join(",");

@@ -4,7 +4,7 @@ import { ProglogError } from "../../base/errors.ts";
 import { hasSplit } from "../../base/generations.ts";
 import { grownError, type PartitionOfTopic } from "../records/partitioning.ts";
 import type { PartitionState } from "../state/partition-state.ts";
-import { splitOffsetOf } from "../state/splits.ts";
+import { type Lineage, splitOffsetOf } from "../state/splits.ts";
 
 interface GatedReplica {
   readonly info: { readonly name: string };
@@ -24,6 +24,10 @@ export class SplitGate {
   /** The topic's number of partitions in the catalogue. */
   get partitionCount(): number {
     return this.#replica.partition?.topic.partitionCount ?? 1;
+  }
+
+  get lineage(): Lineage | undefined {
+    return this.#state.lineage;
   }
 
   /** Whether the state or the catalogue has a split. */
