@@ -13,7 +13,7 @@ import {
   PartitionChoice,
 } from "../routing/partition-choice.ts";
 import { needsSeveral } from "../routing/partition-router.ts";
-import { earlierGenerationOf, followsSplits } from "./earlier-layouts.ts";
+import { earlierGenerationOf } from "./earlier-layouts.ts";
 import type { ExpectingBatch } from "./expected-append.ts";
 import { isDerivedId } from "./idempotency-key.ts";
 
@@ -32,7 +32,7 @@ interface RoutedBatch extends ExpectingBatch {
  */
 export function partitionOfBatch(batch: RoutedBatch, topic: PartitionedTopic): ChosenPartition {
   const earlier = earlierGenerationOf(batch, topic);
-  if (earlier === undefined || followsSplits(batch, topic)) return partitionIn(topic, batch);
+  if (earlier === undefined) return partitionIn(topic, batch);
   const { partitionCount } = earlier;
   try {
     return partitionCount === 1 ? 0 : partitionIn({ ...topic, partitionCount }, batch);

@@ -1,6 +1,5 @@
 import { onAbort } from "../../base/abortable.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
-import type { Generation } from "../../base/generations.ts";
 import { KIB } from "../../base/units.ts";
 import { Wakeup } from "../../base/wakeup.ts";
 import {
@@ -20,7 +19,13 @@ import type { AppendRequest } from "./append.ts";
 import { checkOnce, deletedByBatch, itemBytesOf, meterAppend, useOfBatch } from "./append.ts";
 import { partitionOfBatch } from "./append-partition.ts";
 import { auditDeletions } from "./deleted-keys.ts";
-import { answerRetry, type BatchPlace, errorOfStream, placeOfBatch } from "./earlier-layouts.ts";
+import {
+  answerRetry,
+  type BatchLayout,
+  type BatchPlace,
+  errorOfStream,
+  placeOfBatch,
+} from "./earlier-layouts.ts";
 import { appendAtLeader, readsFirst } from "./leader-append.ts";
 
 /** What one stream may have in flight while another caller appends. It is about as much work as single requests may be. */
@@ -84,10 +89,7 @@ export class AppendPipeline {
   readonly #topicName: string;
   /** Set if the batches name a partitioned topic, of which {@link #topicName} is one partition. */
   readonly #routedIn: PartitionedTopic | undefined;
-  /** The topic's number of partitions when the stream was routed. After a split, no later batch is appended. */
-  #partitionCount: number | undefined;
-  /** Set from the first batch that was routed by this generation. No batch may be appended behind one that is refused. */
-  #earlier: Generation | undefined;
+  #layout: BatchLayout;
   /** Ends this stream's claim on fair turns. Invariant: it is set only while `#pendingCount` is above 0. */
   #release: (() => void) | undefined;
   /** The entries that wait for the topic. The others wait only for the client, which must not throttle other callers. */
@@ -119,7 +121,7 @@ export class AppendPipeline {
     this.#node = node;
     this.#topicName = topic;
     this.#routedIn = routedIn;
-    this.#partitionCount = routedIn?.partitionCount;
+    this.#layout = { partitionCount: routedIn?.partitionCount };
     this.#context = context;
     this.#unsubscribe = [
       onAbort(context.server.draining, () => this.#stop()),
@@ -274,10 +276,8 @@ export class AppendPipeline {
       const span = number < TRACED_BATCHES_MAX ? this.#context.span : undefined;
       const sender = this.#context;
       const owner = sender.access.producerOwner;
-      const { topic, earlier = this.#earlier } = this.#placeOf(batch);
-      this.#earlier = earlier;
-      this.#partitionCount ??= topic.splitGate?.partitionCount;
-      const options = { span, sender, owner, partitionCount: this.#partitionCount };
+      const { topic, earlier, partitionCount } = this.#placeOf(batch);
+      const options = { span, sender, owner, partitionCount };
       const routedIn = this.#routedIn;
       const own = routedIn?.isByKey === false ? { ...batch, routedIn } : batch;
       const waits = earlier === undefined && readsFirst(topic, own, sender);
@@ -314,7 +314,8 @@ export class AppendPipeline {
         `expected "${first}" as in the first batch, got "${named}"`,
       );
     const address = { topic: this.#topicName, topicId, ...(routedIn && { routedIn }) };
-    const place = placeOfBatch(this.#node, address, batch);
+    const place = placeOfBatch(this.#node, address, batch, this.#layout);
+    this.#layout = place;
     const { topic } = place;
     if (place.earlier !== undefined) return place;
     // Without a producer, only a refusal at this point keeps the next batches from being appended.

@@ -83,8 +83,7 @@ export const APPEND: Operation<AppendRequest, Acknowledgement> = {
     const caller = context.deadlineMs === undefined ? undefined : context;
     const { span } = context;
     const owner = context.access.producerOwner;
-    const { topic, earlier } = placeOfBatch(node, request, request);
-    const partitionCount = topic.splitGate?.partitionCount;
+    const { topic, earlier, partitionCount } = placeOfBatch(node, request, request);
     const options = { caller, span, sender: context, owner, partitionCount };
     if (earlier !== undefined) return answerRetry(topic, earlier, request, options);
     const appending = appendAtLeader(node, topic, request, options, context);

@@ -12,15 +12,20 @@ import type { TopicRequest } from "../operation.ts";
 
 type Batch = ProduceBatch & Pick<TopicRequest, "topicId">;
 
-/** The partition of a batch. */
-export interface BatchPlace {
-  readonly topic: Partition;
-  /** Set if the batch was routed by this generation, and so can only be a retry. */
+/** The layout by which a batch was routed. */
+export interface BatchLayout {
+  /** Set if that is this generation, so that the batch can only be a retry. */
   readonly earlier?: Generation | undefined;
+  /** The topic's number of partitions when the server routed the request. After a split, no later batch of it is appended. */
+  readonly partitionCount: number | undefined;
+}
+
+export interface BatchPlace extends BatchLayout {
+  readonly topic: Partition;
 }
 
 /** The earlier generation for which a batch that names the topic is meant. A producer can have been opened only on a single partition. */
-export function earlierGenerationOf(
+function namedGenerationOf(
   { producer, topicId }: Batch,
   { generations, id }: PartitionedTopic,
 ): Generation | undefined {
@@ -29,9 +34,14 @@ export function earlierGenerationOf(
 }
 
 /** Whether the batch means the same in the partitions that its keys have now. */
-export function followsSplits(batch: Batch, { generations }: PartitionedTopic): boolean {
+function followsSplits(batch: Batch, { generations }: PartitionedTopic): boolean {
   const { expectedNextOffset, fencingToken, producer } = batch;
   return hasSplit(generations) && (producer ?? fencingToken ?? expectedNextOffset) === undefined;
+}
+
+/** The earlier generation by which a batch that names the topic has to be routed. Such a batch can only be a retry. */
+export function earlierGenerationOf(batch: Batch, topic: PartitionedTopic): Generation | undefined {
+  return followsSplits(batch, topic) ? undefined : namedGenerationOf(batch, topic);
 }
 
 /** Makes the refusal of a batch retryable if a new stream would route it by the partitions of a split. */
@@ -61,21 +71,34 @@ export function errorOfStream(
 
 /**
  * @param request has been routed to the partition, or names it
+ * @param before the layout of a stream so far. It stays, because no batch may be appended behind one that is refused
  * @throws as `NodeSource.topicOf`
  */
-export function placeOfBatch(node: NodeSource, request: TopicRequest, batch: Batch): BatchPlace {
+export function placeOfBatch(
+  node: NodeSource,
+  request: TopicRequest,
+  batch: Batch,
+  before?: BatchLayout,
+): BatchPlace {
+  const { topic, earlier = before?.earlier } = locate(node, request, batch);
+  const partitionCount = before?.partitionCount ?? topic.splitGate?.partitionCount;
+  return { topic, earlier, partitionCount };
+}
+
+function locate(
+  node: NodeSource,
+  request: TopicRequest,
+  batch: Batch,
+): Pick<BatchPlace, "earlier" | "topic"> {
   const { routedIn, topic: name } = request;
-  const named = routedIn && earlierGenerationOf(batch, routedIn);
-  if (routedIn !== undefined && named !== undefined) {
-    const earlier = followsSplits(batch, routedIn) ? undefined : named;
-    return { topic: node.topicOf({ topic: name }), earlier };
-  }
+  if (routedIn !== undefined && namedGenerationOf(batch, routedIn) !== undefined)
+    return { topic: node.topicOf({ topic: name }), earlier: earlierGenerationOf(batch, routedIn) };
   try {
     return { topic: node.topicOf(request) };
   } catch (thrown) {
     const grown = node.view.partitioned(topicOfName(name));
     if (!hasReason(thrown, "PARTITION_REQUIRED") || grown === undefined) throw thrown;
-    const earlier = earlierGenerationOf(batch, grown);
+    const earlier = namedGenerationOf(batch, grown);
     // A stream still has the name that its topic had with one partition.
     const isPlain = name === grown.name;
     if (earlier === undefined || (isPlain && earlier.partitionCount > 1)) throw thrown;

@@ -17,7 +17,7 @@ import { asksForDelay } from "../access/topic-use.ts";
 import { OBJECT_BYTES } from "../limits.ts";
 import { APPEND, type AppendRequest, checkOnce } from "../log/append.ts";
 import { partitionOfBatch } from "../log/append-partition.ts";
-import { earlierGenerationOf, followsSplits } from "../log/earlier-layouts.ts";
+import { earlierGenerationOf } from "../log/earlier-layouts.ts";
 import { isDerivedId } from "../log/idempotency-key.ts";
 import { acknowledgementOf, type PlacedRecord, type Produced, placesOf } from "../log/produced.ts";
 import { afterSomeParts, mayHaveWritten, renumbered, SubBatches } from "../log/sub-batch.ts";
@@ -49,7 +49,7 @@ export const PRODUCE: WholeOperation<AppendRequest, Produced> = {
       return partitionRequired(topic);
     };
     if ((producer ?? fencingToken ?? expectedNextOffset ?? unchanged) !== undefined) throw refuse();
-    const earlier = followsSplits(request, topic) ? undefined : earlierGenerationOf(request, topic);
+    const earlier = earlierGenerationOf(request, topic);
     // Only its record IDs can show that such a batch is a retry.
     if (earlier && (expected || !request.options?.some(({ id }) => id)))
       throw grownError(topic, earlier);
