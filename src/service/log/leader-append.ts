@@ -97,17 +97,17 @@ async function appendAfterGrowth(
 ): Promise<Produced> {
   const partition = topic.partition?.index ?? 0;
   const counts = countsToAsk(grown, topic, given, context);
+  const keys = [...(given.unchanged?.keys ?? []), ...(given.expected ?? []).map(({ key }) => key)];
   let moved: MovedId[] = [];
   if (counts.length > 0) {
     const batches = new SubBatches(given);
     const recordAt = (index: number) => batches.recordAt(index);
-    const hashed = { partition, options: given.options ?? [], recordAt };
+    const hashed = { partition, options: given.options ?? [], recordAt, conditionKey: keys[0] };
     moved = await findMovedIds(node.view, grown, counts, hashed, context);
   }
   const originals = new Map(moved.map((one) => [one.index, one]));
   const marked = (one: RecordOptions) => ({ ...one, original: originals.get(one.index) });
   const batch = moved.length === 0 ? given : { ...given, options: given.options?.map(marked) };
-  const keys = [...(batch.unchanged?.keys ?? []), ...(batch.expected ?? []).map(({ key }) => key)];
   // A claim must last until the outcome is known, even if the caller has given up.
   const own = keys.length === 0 ? options : { ...options, caller: undefined };
   const append = () => appendWithCopies(node, topic, batch, own, context);

@@ -21,6 +21,8 @@ interface HashedBatch {
   readonly partition: number;
   readonly options: readonly RecordOptions[];
   readonly recordAt: (index: number) => Uint8Array;
+  /** The first key of the conditions of the request. */
+  readonly conditionKey: Uint8Array | undefined;
 }
 
 /** The numbers of partitions that the topic has had within the window. Without a window, all count. */
@@ -50,17 +52,13 @@ export async function findMovedIds(
   context: RequestContext,
 ): Promise<MovedId[]> {
   const asked = new Map<number, RecordOptions[]>();
-  // The first key among the records whose IDs were derived from each value.
-  const leadingKeys = new Map<string, Uint8Array>();
-  for (const { id, index } of batch.options.toReversed()) {
-    const key = keyOf(batch.recordAt(index));
-    if (id && key !== undefined) leadingKeys.set(sharedIdOf(id), key);
-  }
+  const routes = new Routes(batch);
   let bytes = 0;
   for (const { id, index } of batch.options) {
     if (!id) continue;
     const key = keyOf(batch.recordAt(index));
-    const earlier = hashesOf(key, id, leadingKeys)
+    const earlier = routes
+      .of(id, index)
       .filter((hash) => hash(topic.partitionCount) === batch.partition)
       .flatMap((hash) => counts.map(hash));
     for (const partition of new Set(earlier)) {
@@ -88,21 +86,51 @@ export async function findMovedIds(
   return withoutEnded(found, batch);
 }
 
-/** How a record may have been routed. One without a key follows its ID, the ID from which that was derived, or its request's first key. */
-function hashesOf(
-  key: Uint8Array | undefined,
-  id: string,
-  leadingKeys: ReadonlyMap<string, Uint8Array>,
-) {
-  const hashOf = (one: Uint8Array) => (count: number) => partitionOfKey(one, count);
-  if (key !== undefined) return [hashOf(key)];
-  const sharedId = sharedIdOf(id);
-  const leading = leadingKeys.get(sharedId);
-  const ofIds = Array.from(
-    new Set([id, sharedId]),
-    (one) => (count: number) => partitionOfId(one, count),
-  );
-  return leading === undefined ? ofIds : [...ofIds, hashOf(leading)];
+type Hash = (partitionCount: number) => number | undefined;
+
+const hashOfKey =
+  (key: Uint8Array): Hash =>
+  (count) =>
+    partitionOfKey(key, count);
+const hashOfId =
+  (id: string): Hash =>
+  (count) =>
+    partitionOfId(id, count);
+
+/** How the records of a batch may have been routed. The leader does not know which IDs were derived from `Idempotency-Key`. */
+class Routes {
+  readonly #batch: HashedBatch;
+  readonly #byRequest = new Map<string, readonly Hash[]>();
+
+  constructor(batch: HashedBatch) {
+    this.#batch = batch;
+  }
+
+  /** A record without a key follows its ID, or its request if that ID is derived. */
+  of(id: string, index: number): readonly Hash[] {
+    const key = keyOf(this.#batch.recordAt(index));
+    if (key !== undefined) return [hashOfKey(key)];
+    const sharedId = sharedIdOf(id);
+    if (index > 0 && sharedId === id) return [hashOfId(id)];
+    return [hashOfId(id), ...this.#ofRequest(sharedId)];
+  }
+
+  /** The header, the key of a condition, or the first record with a key or an ID of its own. */
+  #ofRequest(sharedId: string): readonly Hash[] {
+    const known = this.#byRequest.get(sharedId);
+    if (known !== undefined) return known;
+    const { conditionKey, options, recordAt } = this.#batch;
+    const hashes = [hashOfId(sharedId), ...(conditionKey ? [hashOfKey(conditionKey)] : [])];
+    for (const { id, index } of options) {
+      const key = keyOf(recordAt(index));
+      const hash = key ? hashOfKey(key) : id && sharedIdOf(id) !== sharedId && hashOfId(id);
+      if (!hash) continue;
+      hashes.push(hash);
+      break;
+    }
+    this.#byRequest.set(sharedId, hashes);
+    return hashes;
+  }
 }
 
 /** The inverse of `idOfRecord`. */

@@ -18,9 +18,9 @@ export async function appendAtomically(
   const { expected: keys = [], options, records, sharedId } = request;
   const named = { topic: topic.name, topicId: topic.id };
   const planned = {
-    // It selects the partition of the records without a key, which must be the same when the request is repeated.
-    id: sharedId ?? keys[0]?.key.join() ?? "",
-    appends: [{ ...named, options, records, sharedId }],
+    id: "",
+    // A repeated request must find its records without a key, also if all keys had one partition before the topic grew.
+    appends: [{ ...named, options, records, sharedId, conditionKey: keys[0]?.key }],
     conditions: [],
     expectations: [{ ...named, keys, field: "expected_keys" }],
   };

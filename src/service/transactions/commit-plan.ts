@@ -45,6 +45,8 @@ interface PlannedAppend extends TopicRequest, Pick<ProduceBatch, "options"> {
   readonly records: RecordSpans;
   /** The IDs that are derived from it do not select a partition. */
   readonly sharedId?: string | undefined;
+  /** The records without a key or an ID follow this key, and not the ID of the transaction. */
+  readonly conditionKey?: Uint8Array | undefined;
 }
 
 export interface PlannedRequest {
@@ -154,7 +156,8 @@ export class CommitPlan {
       const routed = options.filter(
         ({ index }) => this.#placeOf(recordAt(index)).append?.topic === topic.name,
       );
-      const batch = { partition, options: routed, recordAt };
+      const { conditionKey } = this.#request.appends.find((one) => one.topic === topic.name) ?? {};
+      const batch = { partition, options: routed, recordAt, conditionKey };
       const found = await findMovedIds(view, topic, recentCountsOf(topic, context), batch, context);
       if (found.length === 0) continue;
       const homes = new Map(found.map((one) => [one.index, one.partition]));
@@ -262,7 +265,9 @@ export class CommitPlan {
       const maySplit =
         (topic?.isByKey ?? !parsePartitionName(append.topic)) &&
         this.#view.access.featureLevel >= LEVELS.splits;
-      const ofKeyless = count && partitionOfId(id, count);
+      const { conditionKey } = append;
+      const ofKeyless =
+        count && (conditionKey ? partitionOfKey(conditionKey, count) : partitionOfId(id, count));
       const { bytes, starts, ends } = append.records;
       const optionsAt = append.options && new Map(append.options.map((one) => [one.index, one]));
       for (let at = 0; at < append.records.count; at += 1) {

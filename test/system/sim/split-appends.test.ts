@@ -90,15 +90,29 @@ for (const partitioning of [Partitioning.KEY, Partitioning.CLIENT]) {
       const { log, topics } = world.rpc;
       await topics.createTopic({ topic: "t", settings: { partitions: 2, partitioning } });
       const keyless = (value: string) => ({ value: Buffer.from(value) });
+      const second = (id: string) => [{ index: 1, id }];
+      const absent = (...partitions: number[]) =>
+        partitions.map((one) => ({ key: Buffer.from(keyOf(one, 8)) }));
       const batches = [2, 3, 4, 5].flatMap((at) => [
-        [keyless(`a${at}`), keyless(`b${at}`)],
-        [keyless(`c${at}`), recordOf(keyOf(at, 8), `d${at}`), keyless(`e${at}`)],
+        { records: [keyless(`a${at}`), keyless(`b${at}`)] },
+        { records: [keyless(`c${at}`), recordOf(keyOf(at, 8), `d${at}`), keyless(`e${at}`)] },
+        {
+          records: [keyless(`f${at}`), recordOf(keyOf(at, 8), `g${at}`), keyless(`h${at}`)],
+          recordOptions: second(`keyed-${at}`),
+        },
+        {
+          records: [keyless(`i${at}`), keyless(`j${at}`), keyless(`k${at}`)],
+          recordOptions: second(`keyless-${at}`),
+        },
+        { records: [keyless(`l${at}`)], expectedKeys: absent(6 + (at % 2)) },
+        // These keys have one partition before the growth, and two after it.
+        { records: [keyless(`m${at}`)], expectedKeys: absent(at % 2, 6 + (at % 2)) },
       ]);
       const sendAll = async () => {
         const places: unknown[] = [];
-        for (const [at, records] of batches.entries()) {
+        for (const [at, batch] of batches.entries()) {
           const headers = { "idempotency-key": `request-${at}` };
-          const done = await log.produce({ topic: "t", records }, { headers });
+          const done = await log.produce({ topic: "t", ...batch }, { headers });
           places.push([done.partition, done.firstOffset, done.lastOffset]);
         }
         return places;
@@ -106,7 +120,8 @@ for (const partitioning of [Partitioning.KEY, Partitioning.CLIENT]) {
       const first = await sendAll();
       await topics.addPartitions({ topic: "t", partitions: 8 });
       const again = await sendAll();
-      assert.equal((await valuesOf(world, "t")).length, batches.flat().length);
+      const values = batches.flatMap(({ records }) => records.map(({ value }) => `${value}`));
+      assert.deepEqual((await valuesOf(world, "t")).sort(), values.sort());
       assert.deepEqual(again, first);
     }));
 
