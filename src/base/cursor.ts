@@ -47,6 +47,11 @@ export function formatCursor(cursor: Cursor): string {
   return joinCursor(parts, topicId, time);
 }
 
+/** Sets `isBeforeSplit` in the text of a cursor that has a position, and lacks that mark. */
+export function markedBeforeSplit(text: string): string {
+  return text.replace(/^c-*/, "$&0");
+}
+
 export function formatPosition({ offset, cleanOffset }: PartitionPosition): string {
   return cleanOffset === 0 ? digits(offset) : `${digits(offset)}_${digits(cleanOffset)}`;
 }

@@ -313,7 +313,8 @@ function decodeRead(
   const { resumeOffset, highWatermark, topicId, cleanOffset, cursor, startCursor } = fields;
   const records = toSlice(response, items, Number(resumeOffset), Number(highWatermark));
   const slice = { ...records, cursor, isAtEnd: fields.atEnd, startCursor };
-  return { slice, topicId: Number(topicId), cleanOffset: Number(cleanOffset) };
+  const splitOffset = Number(fields.splitOffset);
+  return { slice, topicId: Number(topicId), cleanOffset: Number(cleanOffset), splitOffset };
 }
 
 /** Separates the items of one repeated field, as views, from the other fields of a message. */

@@ -45,13 +45,21 @@ export function placeIn<Request extends Selection>(
   const [cursor, index] = locate(topic, given);
   // Nothing precedes the first record. As an offset, that position would be lost with the next trim.
   const stays = isNewestFirst && cursor.positions[index] === undefined && cursor.timeUs === 0;
+  // The other partitions from the same parent may still be at this position.
+  const isBeforeSplit =
+    cursor.isBeforeSplit === true ||
+    (cursor.positions[index]?.offset ?? 0) < (topic.splitGate?.splitOffset ?? 0);
   return {
     request: { ...request, ...startIn(cursor, index, isNewestFirst) },
     bound,
     cursorAt(at) {
       if (stays) return formatCursor(cursor);
       if (cursor.positions.length === 1) return cursorOfOne(cursor.topicId, at);
-      return formatCursor({ ...cursor, positions: cursor.positions.with(index, at) });
+      return formatCursor({
+        ...cursor,
+        positions: cursor.positions.with(index, at),
+        isBeforeSplit,
+      });
     },
   };
 }

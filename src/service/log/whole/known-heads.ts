@@ -8,6 +8,7 @@ export interface Head {
   readonly timeUs: number;
   /** That of the partition when the record was read. */
   readonly highWatermark: number;
+  readonly splitOffset: number;
 }
 
 /** A server forgets all heads when they take more memory than this. */

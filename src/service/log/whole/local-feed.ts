@@ -47,7 +47,7 @@ export class LocalFeed implements Feed, WaitingReader {
     this.#start = start;
     this.#positions = positions;
     this.#listener = listener;
-    this.#moveTo(start.offset);
+    positions.begin(partition, start.offset, start.cleanOffset, replica.splitGate?.splitOffset);
     this.#noteEnd();
     replica.usage.tails.add(this);
     if (list !== undefined) replica.usage.liveLists.add(this);

@@ -35,6 +35,7 @@ export interface MergeSettings extends Pace {
 interface RemoteStart extends PartitionPosition {
   readonly server: LeaderPlace;
   readonly highWatermark: number;
+  readonly splitOffset: number | undefined;
 }
 
 const START: Operation<Selection, TailStart | RemoteStart> = { ...BY_SELECTION, serve: startTail };
@@ -55,7 +56,7 @@ export async function openMerged(
         const start = await findStart(whole, partition, { ...selection, ...starts[partition] });
         if ("server" in start) {
           remote.set(partition, start);
-          tail.positions.move(partition, start.offset, start.cleanOffset);
+          tail.positions.begin(partition, start.offset, start.cleanOffset, start.splitOffset);
         } else tail.addLocal(partition, start);
       });
       const groups = Map.groupBy(remote, ([, { server }]) => server.nodeId).values();
@@ -134,10 +135,13 @@ async function findStart(
   const cursor = { topicId: ownIdOf(id, generations, partition), positions, timeUs: 0 };
   const probe = { end: { at: "cursor", cursor }, recordsMax: 1, bytesMax: 1, waitMs: 0 } as const;
   const found = await whole.run(START, partition, selection, async (attempt, request) => {
-    const { slice, cleanOffset } = await whole.remote.read(attempt, { ...request, ...probe });
+    const { slice, cleanOffset, splitOffset } = await whole.remote.read(attempt, {
+      ...request,
+      ...probe,
+    });
     if (!slice.cursor) throw olderServer(attempt);
     const { highWatermark, resumeOffset: offset } = slice;
-    return { server: attempt.leader, offset, cleanOffset, highWatermark };
+    return { server: attempt.leader, offset, cleanOffset, highWatermark, splitOffset };
   });
   if (!("server" in found) || selection.start?.at !== "last" || selection.consistency) return found;
   // Only the leader knows the end, but any replica can follow from there.

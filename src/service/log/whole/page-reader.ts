@@ -33,6 +33,8 @@ export interface WholePage {
   /** By partition: where the page ends, and where a newest-first page began. */
   readonly ends: readonly PartitionPosition[];
   readonly beginnings: readonly PartitionPosition[];
+  /** By partition. See `ConsumeResponse.split_offset`. */
+  readonly splitOffsets: readonly number[];
 }
 
 interface PartFeed extends Feed {
@@ -41,6 +43,7 @@ interface PartFeed extends Feed {
   beginning: PartitionPosition;
   cleanOffset: number;
   highWatermark: number;
+  splitOffset: number;
   /** What has been read for this page. */
   recordCount: number;
   byteLength: number;
@@ -118,9 +121,13 @@ class PageReader {
     const records = page.finish(needed[0]);
     let [resumeOffset, highWatermark] = [0, 0];
     for (const feed of feeds) {
-      const { headUs: timeUs, partition, position } = feed;
+      const { headUs: timeUs, partition, position, splitOffset } = feed;
       if (timeUs !== undefined)
-        this.#heads.set(partition, position, { timeUs, highWatermark: feed.highWatermark });
+        this.#heads.set(partition, position, {
+          timeUs,
+          highWatermark: feed.highWatermark,
+          splitOffset,
+        });
       resumeOffset += position;
       highWatermark += feed.highWatermark;
     }
@@ -129,6 +136,7 @@ class PageReader {
       slice: { ...records, resumeOffset, highWatermark, isAtEnd },
       ends: feeds.map(({ position, cleanOffset }) => ({ offset: position, cleanOffset })),
       beginnings: feeds.map(({ beginning }) => beginning),
+      splitOffsets: feeds.map(({ splitOffset }) => splitOffset),
     };
   }
 
@@ -147,6 +155,7 @@ class PageReader {
       beginning: { offset: offset ?? 0, cleanOffset },
       cleanOffset,
       highWatermark: head?.highWatermark ?? 0,
+      splitOffset: head?.splitOffset ?? 0,
       recordCount: 0,
       byteLength: 0,
     };
@@ -156,7 +165,7 @@ class PageReader {
     await forEachOf(feeds, READS_AT_ONCE, async (feed) => {
       const isFromEnd = this.#request.isNewestFirst && isAtTop(feed);
       const endUs = isFromEnd ? this.#page.endTimeOf(feed) : undefined;
-      const { cleanOffset, slice } = await this.#readPart(feed, endUs);
+      const { cleanOffset, slice, splitOffset = 0 } = await this.#readPart(feed, endUs);
       // Meanwhile, the page has dropped earlier records of this partition.
       if (feed.headUs !== undefined) return;
       if (feed.start !== undefined) {
@@ -166,6 +175,7 @@ class PageReader {
       }
       feed.cleanOffset = cleanOffset;
       feed.highWatermark = slice.highWatermark;
+      feed.splitOffset = splitOffset;
       feed.recordCount += slice.recordCount;
       feed.byteLength += slice.byteLength;
       this.#page.add(feed, slice, endUs);

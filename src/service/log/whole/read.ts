@@ -18,13 +18,14 @@ export async function readWhole(whole: WholeTopic, given: ReadRequest): Promise<
     end: end?.at === "cursor" ? { ...end, cursor: await covering(end.cursor) } : end,
   };
   const starts = await startsOf(whole, request);
-  const { slice, ends, beginnings } = await readWholePage(whole, request, starts);
+  const { slice, ends, beginnings, splitOffsets } = await readWholePage(whole, request, starts);
   // Nothing precedes the first record. As an offset, that position would be lost with the next trim.
   const stays = (partition: number) =>
     isNewestFirst && cursor?.timeUs === 0 && cursor.positions[partition] === undefined;
   const cursorAt = (all: readonly PartitionPosition[]) => {
     const positions = all.map((position, partition) => (stays(partition) ? undefined : position));
-    return formatCursor({ topicId: topic.id, positions, timeUs: 0 });
+    const isBeforeSplit = all.some(({ offset }, at) => offset < (splitOffsets[at] ?? 0));
+    return formatCursor({ topicId: topic.id, positions, timeUs: 0, isBeforeSplit });
   };
   const places = {
     cursor: cursorAt(ends),

@@ -1,4 +1,4 @@
-import { formatPosition, joinCursor } from "../../../base/cursor.ts";
+import { formatPosition, joinCursor, markedBeforeSplit } from "../../../base/cursor.ts";
 
 /** The positions whose text is made together. */
 const CHUNK_POSITIONS = 32;
@@ -15,6 +15,8 @@ export class TailPositions {
   readonly #texts: string[];
   readonly #chunks: string[];
   readonly #moved = new Set<number>();
+  /** The split offsets that have not been reached, by partition. */
+  readonly #splitOffsets = new Map<number, number>();
   #cursor: string | undefined;
 
   constructor(topicId: number, partitionCount: number) {
@@ -24,6 +26,12 @@ export class TailPositions {
     this.#texts = Array.from({ length: partitionCount }, () => "");
     const length = Math.ceil(partitionCount / CHUNK_POSITIONS);
     this.#chunks = Array.from({ length }, (_, chunk) => this.#join(chunk));
+  }
+
+  /** Sets the first position of a partition. */
+  begin(partition: number, offset: number, cleanOffset: number, splitOffset = 0): void {
+    if (offset < splitOffset) this.#splitOffsets.set(partition, splitOffset);
+    this.move(partition, offset, cleanOffset);
   }
 
   /** Without `cleanOffset`, the partition keeps its value. */
@@ -43,11 +51,14 @@ export class TailPositions {
       const offset = this.#offsets[partition] ?? 0;
       const cleanOffset = this.#cleanOffsets[partition] ?? 0;
       this.#texts[partition] = formatPosition({ offset, cleanOffset });
+      if (offset >= (this.#splitOffsets.get(partition) ?? Number.POSITIVE_INFINITY))
+        this.#splitOffsets.delete(partition);
       changed.add(Math.floor(partition / CHUNK_POSITIONS));
     }
     this.#moved.clear();
     for (const chunk of changed) this.#chunks[chunk] = this.#join(chunk);
-    this.#cursor = joinCursor(this.#chunks, this.#topicId);
+    const text = joinCursor(this.#chunks, this.#topicId);
+    this.#cursor = this.#splitOffsets.size > 0 ? markedBeforeSplit(text) : text;
     return this.#cursor;
   }
 
