@@ -7,6 +7,7 @@ import {
   type EffectiveGroupSettings,
   type GroupSettingName,
   type GroupSettings,
+  hasQuota,
   ORDER_TOTAL,
 } from "../topics/definitions/settings.ts";
 import type { MemberCall, MoveOptions, ReceiveResult } from "../topics/delivery/calls.ts";
@@ -69,6 +70,7 @@ export interface CreateRequest extends GroupRequest, StartRequest {
 /** A caller that manages a topic may set up a queue together with its retention. */
 const TO_CREATE: Rule<CreateRequest> = {
   ...TO_ALL_LEADERS,
+  mayPreventGrowth: ({ settings }) => hasQuota(settings),
   resourceOf: ({ topic, settings }) => ({
     kind: "topic",
     topic,
@@ -160,7 +162,12 @@ export interface UpdateRequest extends GroupRequest {
   readonly cleared: readonly GroupSettingName[];
 }
 
-export const UPDATE_GROUP = operation(TO_ALL_LEADERS, async (node, request: UpdateRequest) => {
+const TO_UPDATE: Rule<UpdateRequest> = {
+  ...TO_ALL_LEADERS,
+  mayPreventGrowth: ({ changes }) => hasQuota(changes),
+};
+
+export const UPDATE_GROUP = operation(TO_UPDATE, async (node, request: UpdateRequest) => {
   const { groups } = unlessGrowing(node.topicOf(request));
   const present = groups.settingsOf(request.group) ?? {};
   const { changes, cleared } = clearingToInitial(request, present);

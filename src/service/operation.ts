@@ -47,6 +47,8 @@ export interface Rule<Request> {
     | undefined;
   /** The request changes something that all partitions of its topic share, so it must not name one of them. */
   readonly isForWholeTopic?: true | undefined;
+  /** Partition 0 orders such a change and a growth, so it is asked first. If it refuses the change, no other gets it. */
+  readonly mayPreventGrowth?: ((request: Request) => boolean) | undefined;
   /** A request for the whole topic may have an ID that the topic had before it grew. */
   readonly followsGrowth?: true | undefined;
   /** If its content selects the partition, the request may have the ID of one from which that was split. */

@@ -1,5 +1,5 @@
 import { unknownAccess } from "../access/access-control.ts";
-import { assert, InvariantError } from "../base/errors.ts";
+import { assert, InvariantError, type ProglogError } from "../base/errors.ts";
 import { type HasLevel, LEVELS } from "../base/features.ts";
 import { hasSplit } from "../base/generations.ts";
 import { partitionIdOf, partitionName } from "../base/partitions.ts";
@@ -328,10 +328,18 @@ export class Service {
       const changed = call.changed?.firstTopicId === firstTopicId ? call.changed.outcomes : [];
       // A child has what was changed in its parent before the split.
       const isInherited = operation.isForWholeTopic && hasSplit(topic.generations);
-      const outcomes = await onAllPartitions(topic, async (partition) => {
+      const outcomeOf = async (partition: number, error?: ProglogError) => {
         const kept = changed[isInherited ? partition % changed.length : partition];
-        return kept ? { ...kept, partition } : await settle(partition, waitEndMs);
-      });
+        if (kept) return { ...kept, partition };
+        return error ? { partition, error } : await settle(partition, waitEndMs);
+      };
+      const first = operation.mayPreventGrowth?.(request) ? await outcomeOf(0) : undefined;
+      const isRefused = first?.error?.reason === "SETTING_INVALID" || mayBeMisrouted(first?.error);
+      const outcomes = await onAllPartitions(topic, async (partition) =>
+        first?.partition === partition
+          ? first
+          : await outcomeOf(partition, isRefused ? first?.error : undefined),
+      );
       if (!outcomes.some(({ error }) => mayBeMisrouted(error))) return outcomes;
       if (operation.isWrite)
         call.changed = {
