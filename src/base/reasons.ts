@@ -605,7 +605,7 @@ const TABLE = {
   },
   SPLIT_BLOCKED: {
     code: "failed_precondition",
-    when: "A split could not finish, because a replica is down, behind, damaged or being moved, a server lacks disk space, memory or hard links, or the previous split is unfinished. Nothing was changed.",
+    when: "A split could not finish, because a replica is down, behind, damaged or being moved, a server lacks disk space, memory or hard links, or the previous split is unfinished. A running Kafka group that has no committed offset in a partition with records also prevents it. Nothing was changed.",
     fix: "Remove that cause, or wait until it has passed, and repeat the request. `proglog cluster status` shows the servers and replicas, and `proglog topic get` what the previous split waits for.",
     metadata: ["topic", "serverId"],
   },

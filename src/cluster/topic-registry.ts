@@ -49,13 +49,14 @@ import type {
 } from "../topics/topics.ts";
 import type { Archiver } from "./backup/archiver.ts";
 import { ClusterBackups } from "./backup/backups.ts";
+import { findKafkaObstacle } from "./kafka-split-offsets.ts";
 import type { LocalNode } from "./local-node.ts";
 import type { TrimHold } from "./maintenance/trim-hold.ts";
 import type { NodeView } from "./node-view.ts";
 import { checkNoOrderedBacklog } from "./ordered-backlog.ts";
 import { type AcceptedOutcome, foreignOutcome } from "./replicas/catalogue-replica.ts";
 import type { LocalReplica } from "./replicas/reconciler.ts";
-import { checkSplit } from "./splits/readiness.ts";
+import { checkSplit, splitBlocked } from "./splits/readiness.ts";
 import { checkGrowth, isSplit } from "./topic-growth.ts";
 import { completeBeforeDeletion } from "./transactions/deletion.ts";
 
@@ -285,7 +286,12 @@ export class TopicRegistry implements Topics {
     );
     const parents = this.#node.catalogue.state.partitionsOf(name);
     const placementSum = placementSumOf(parents);
-    if (splits) await checkSplit(this.#node, name, parents, growth.partitionCount);
+    if (splits) {
+      await checkSplit(this.#node, name, parents, growth.partitionCount);
+      const asked = { groups: growth.findKafkaGroups?.() ?? [], validateOnly: growth.validateOnly };
+      const why = await findKafkaObstacle(this.#view.transactions, parents, asked);
+      if (why !== undefined) throw splitBlocked(name, growth.partitionCount, why);
+    }
     if (growth.validateOnly) return partitionCount;
     const { topicCountMax } = this.#node.settings;
     const topic = { name, topicId, topicCountMax };

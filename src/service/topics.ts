@@ -1,9 +1,11 @@
 import { mayKnow } from "../access/caller.ts";
+import { topicOfName } from "../base/partitions.ts";
 import type { ErasureCall, TopicNeed } from "../cluster/cluster-view.ts";
 import type { StoredSettingName, TopicSettings } from "../topics/definitions/settings.ts";
 import type { Growth } from "../topics/topics.ts";
 import { ANY_PART, WHOLE_TOPIC } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";
+import { subscribersOf } from "./kafka/groups/subscribers.ts";
 import { requirePosition } from "./log/positions.ts";
 import type { StartRequest } from "./log/selection.ts";
 import { placeOf, toOffset } from "./log/selection.ts";
@@ -134,12 +136,15 @@ export const ADD_PARTITIONS = operation(
   async (node, request: GrowRequest, caller) => {
     const topic = node.topicOf(request);
     const { partition } = topic;
+    const findKafkaGroups = () =>
+      subscribersOf(topicOfName(request.topic), node.view.kafka.storedGroups());
+    const growth = { ...request, findKafkaGroups };
     // Changes run one at a time. Validation comes first, so that requests which change nothing do not queue.
-    const validation = { ...request, validateOnly: true };
+    const validation = { ...growth, validateOnly: true };
     const count = await node.present.grow(request.topic, validation, { caller });
     if (request.validateOnly || count === request.partitionCount) return count;
     unlessGrowing(topic, { partition });
-    return await node.present.grow(request.topic, request, { caller });
+    return await node.present.grow(request.topic, growth, { caller });
   },
 );
 

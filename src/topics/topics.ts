@@ -170,6 +170,8 @@ export interface Growth {
   /** The same for partitioning by key. */
   readonly isByKey?: boolean;
   readonly validateOnly: boolean;
+  /** Returns the Kafka groups whose members read the topic. Only the service can interpret their stored form. */
+  readonly findKafkaGroups?: () => readonly string[];
 }
 
 /** All topics of this server. */

@@ -89,7 +89,9 @@ test("Kafka's clients of a topic that splits", async (t) => {
     const shared = await client.call(SHARE_GROUP_HEARTBEAT, sharer);
     const classic = await joinAlone(client, "classic", [name]);
     await produce(client, name, batchOf(both("old")));
-    assert.equal(await commit(client, { groupId: name }, name, 1), 0);
+    const running = { groupId: "c", memberId: "m", generationId: joined.memberEpoch };
+    for (const group of [{ groupId: name }, classic, running])
+      assert.equal(await commit(client, group, name, 1), 0);
     await split(name);
     assert.equal(await commit(client, { groupId: name }, name, 2), 0);
     assert.deepEqual(await offsetsOf(name), [2, 1]);

@@ -120,6 +120,7 @@ export interface KafkaCluster {
   coordinatorMemory(term: CoordinatorTerm): CoordinatorMemory;
   /** A group as this server's catalogue has it. */
   storedGroup(group: string): GroupParts | undefined;
+  storedGroups(): ReadonlyMap<string, GroupParts>;
   /** The share groups that have configs. */
   configuredGroups(): readonly string[];
   /** The configs that were set for a share group, as this server's catalogue has them. */

@@ -88,7 +88,11 @@ export class KafkaView implements KafkaCluster {
   }
 
   storedGroup(group: string): GroupParts | undefined {
-    return this.#node.catalogue.state.kafka.groups.all.get(group);
+    return this.storedGroups().get(group);
+  }
+
+  storedGroups(): ReadonlyMap<string, GroupParts> {
+    return this.#node.catalogue.state.kafka.groups.all;
   }
 
   groupConfigs(group: string): ReadonlyMap<string, string> {

@@ -7,6 +7,7 @@ import { KIB, printRoundedSize } from "../../base/units.ts";
 import { withDeadline } from "../../base/wait.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { hasHardLinks } from "../../storage/seed.ts";
+import { indivisibleLimit } from "../../topics/delivery/quota.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { RequestIn } from "../peers/protocol.ts";
 import { callReplicas, type ReplicaCalls } from "../peers/replica-calls.ts";
@@ -27,6 +28,14 @@ const KEY_INDEX_PART = 1 / 4;
 
 type Asked = RequestIn<ReplicaCalls, "splitObstacle">;
 
+export function splitBlocked(topic: string, count: number, why: string, serverId?: string) {
+  return new ProglogError(
+    "SPLIT_BLOCKED",
+    `Cannot split topic "${topic}" into ${count} partitions: ${why}. Nothing was changed`,
+    { metadata: { topic, serverId } },
+  );
+}
+
 /** @param parents all partitions of the topic @throws SPLIT_BLOCKED */
 export async function checkSplit(
   node: LocalNode,
@@ -35,11 +44,7 @@ export async function checkSplit(
   partitionCount: number,
 ): Promise<void> {
   const blocked = (why: string, serverId?: string) =>
-    new ProglogError(
-      "SPLIT_BLOCKED",
-      `Cannot split topic "${topic}" into ${partitionCount} partitions: ${why}. Nothing was changed`,
-      { metadata: { topic, serverId } },
-    );
+    splitBlocked(topic, partitionCount, why, serverId);
   const moving = parents.find(({ leaving }) => leaving.length > 0);
   if (moving !== undefined) throw blocked(`the replicas of "${moving.name}" are being moved`);
   const places = parents.flatMap(({ id, replicas }) =>
@@ -97,11 +102,16 @@ export async function findObstacle(node: LocalNode, asked: Asked): Promise<strin
 function obstacleIn(
   { catalogue }: LocalNode,
   { entry, handle: { splitGate }, machine, raft }: LocalReplica,
-  { countBefore }: Asked,
+  { count, countBefore }: Asked,
 ): string | undefined {
   if (machine.state.isRestoring) return "is still restoring";
   if (splitGate.isSplitSince(countBefore) || !splitWorkOf(machine).isDone)
     return "has not finished the previous split of";
+  // A change of a limit may have reached only some partitions.
+  for (const { name, settings } of machine.state.groups.all()) {
+    if (indivisibleLimit(settings, count) !== undefined)
+      return `needs a limit of at least ${count} for the consumer group "${name}" in`;
+  }
   const { voters, learners, votersOutgoing } = raft.conf;
   const wanted = catalogue.state.byId(entry.id)?.replicas ?? [];
   const isSettled =

@@ -158,6 +158,12 @@ export const TRANSACTION_CALLS = {
   findIds: { tag: 82, request: BATCH, response: FOUND_IDS },
   /** See `findOrderedBacklog`. */
   findOrderedBacklog: { tag: 90, request: NOTHING, response: optional(TEXT) },
+  /** See `findUncommittedGroup`. */
+  findUncommittedGroup: {
+    tag: 91,
+    request: struct({ groups: listOf(TEXT), validateOnly: FLAG }),
+    response: optional(TEXT),
+  },
   /** Appends the copies of tombstones. */
   appendCopies: { tag: 57, request: BATCH, response: NOTHING },
   /** The time is absent if the record has been removed. */

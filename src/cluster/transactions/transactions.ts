@@ -2,6 +2,7 @@ import type { Abortable } from "../../base/abortable.ts";
 import { assert, ProglogError } from "../../base/errors.ts";
 import type { Enlistment } from "../../topics/transactions/commands.ts";
 import { Cuts } from "../cuts/cuts.ts";
+import { findUncommittedGroup } from "../kafka-split-offsets.ts";
 import type { LocalNode } from "../local-node.ts";
 import { findOrderedBacklog } from "../ordered-backlog.ts";
 import { PartitionLeaders } from "../partition-leaders.ts";
@@ -70,6 +71,8 @@ export class Transactions implements ClusterTransactions {
       findClaimed: (topic, request, caller) => keys.findClaimed(topic, request, caller),
       findIds: (topic, request, caller) => keys.findIds(topic, request, caller),
       findOrderedBacklog: (topic, _request, caller) => findOrderedBacklog(topic, caller),
+      findUncommittedGroup: (topic, request, caller) =>
+        findUncommittedGroup(node, topic, request, caller),
       appendCopies: (topic, request, caller) => keys.appendCopies(topic, request, caller),
       describeRecord: (topic, request) => keys.describeRecord(topic, request),
       isLive: (topic, { number }, caller) => this.#isLive(topic, number, caller),

@@ -57,6 +57,11 @@ export class KafkaOffsetTable {
     return this.#term === 0 && this.#deletedSequence === 0 && this.#offsets.size === 0;
   }
 
+  /** The lowest stamp with which a first commit is stored, so that it supersedes none of the coordinator's. */
+  get lowestStamp(): Pick<KafkaOffsetChange, "sequence" | "term"> {
+    return { term: this.#term, sequence: this.#deletedSequence };
+  }
+
   get count(): number {
     return this.#offsets.size;
   }

@@ -143,6 +143,7 @@ export const TRANSACTION_SAMPLES: Samples<typeof TRANSACTION_CALLS> = {
     [{ index: 0, offset: 3, timeUs: 7 }],
   ],
   findOrderedBacklog: [{}, "g"],
+  findUncommittedGroup: [{ groups: ["g"], validateOnly: true }, "g"],
   appendCopies: [{ writer: "w", records: append.records, options }, {}],
   describeRecord: [{ offset: 300 }, { appendTimeUs: 7, durability: "synced-quorum" }],
   isLive: [{ number: 300 }, true],

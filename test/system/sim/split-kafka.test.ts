@@ -13,9 +13,10 @@ import {
   TRANSACTIONS_TOPIC_NAME,
 } from "../../../src/topics/definitions/names.ts";
 import { fetchFrom, readBatches } from "../../kafka/support/batches.ts";
+import { joinAlone } from "../../kafka/support/groups.ts";
 import { WireProducer } from "../../kafka/support/transactions.ts";
 import { ConnectionClosed, WireClient } from "../../kafka/support/wire-client.ts";
-import { COUNT, type PartitionedClients, simulated } from "./partitioned-clients.ts";
+import { COUNT, failsWith, type PartitionedClients, simulated } from "./partitioned-clients.ts";
 
 const keyIn = (partition: number, nth = 0) =>
   allPartitions(200)
@@ -271,6 +272,70 @@ test("a share consumer acknowledges after a split what it has acquired before, a
       await world.sleep(2_000);
       later.push(await share(COUNT), await share(COUNT));
       assert.deepEqual(later.flat().sort(), ["0:3", `${COUNT}:2`]);
+    },
+    1,
+  ));
+
+for (const protocol of ["classic", "consumer"]) {
+  test(`a running ${protocol} group has an offset in every child, or prevents the split`, () =>
+    simulated(5, 1, async (world) => {
+      const scene = new Scene(world);
+      const coordinator = scene.at(CLUSTER_TOPIC_NAME);
+      const subscribe = async (groupId: string, topic: string) => {
+        if (protocol === "classic") return await joinAlone(coordinator, groupId, [topic]);
+        const member = { groupId, memberId: "m", rebalanceTimeoutMs: 1_000 };
+        const request = { ...member, subscribedTopicNames: [topic] };
+        const { memberEpoch } = await coordinator.call(APIS.CONSUMER_GROUP_HEARTBEAT, request);
+        return { ...member, generationId: memberEpoch };
+      };
+      const offsetsOf = async (groupId: string, count: number) => {
+        const topics = [{ name: "events", partitionIndexes: allPartitions(count) }];
+        const found = await coordinator.call(APIS.OFFSET_FETCH, { groupId, topics }, 7);
+        return found.topics[0]?.partitions.map(({ committedOffset }) => committedOffset);
+      };
+      // Partition 0 has no records left, 1 has two, and the others never had any.
+      await world.produce([STAYS, MOVES, STAYS, keyIn(1), keyIn(1)]);
+      await world.rpc.topics.trimTopic({ topic: "events~0", beforeOffset: 3n });
+      const { generationId, ...member } = await subscribe("g", "events");
+      await subscribe("other", "default");
+
+      const refusal = /group "g" has members but no committed offset in "events~1".*Let it commit/;
+      await failsWith(scene.split(), "SPLIT_BLOCKED", refusal);
+      const grown = [{ name: "events", count: 2 * COUNT, assignments: null }];
+      const { results } = await coordinator.call(APIS.CREATE_PARTITIONS, { topics: grown });
+      assert.equal(results[0]?.errorCode, CODES.POLICY_VIOLATION);
+      assert.match(results[0].errorMessage ?? "", refusal);
+      assert.deepEqual(await offsetsOf("g", COUNT), Array(COUNT).fill(-1));
+
+      const topics = [{ name: "events", partitions: [{ partitionIndex: 1, committedOffset: 1 }] }];
+      const commit = { ...member, generationIdOrMemberEpoch: generationId, topics };
+      await coordinator.call(APIS.OFFSET_COMMIT, commit, 9);
+      await scene.split();
+      await world.produce([MOVES]);
+      const offsets = allPartitions(2 * COUNT).map((at) => [3, 1][at % COUNT] ?? 0);
+      assert.deepEqual(await offsetsOf("g", 2 * COUNT), offsets);
+      assert.deepEqual(await offsetsOf("other", 2 * COUNT), Array(2 * COUNT).fill(-1));
+    }));
+}
+
+test("a member that has failed with its coordinator stops preventing a split", () =>
+  simulated(
+    6,
+    1,
+    async (world) => {
+      const scene = new Scene(world);
+      await world.produce([MOVES]);
+      await joinAlone(scene.at(CLUSTER_TOPIC_NAME), "g", ["events"], { sessionTimeoutMs: 6_000 });
+      const machine = world.leaderOf(0);
+      machine.crash();
+      machine.start();
+      await world.sleep(10_000);
+      // The error advises this call, which starts the coordinator.
+      await failsWith(
+        world.rpc.groups.getKafkaGroup({ topic: "events", group: "g" }),
+        "GROUP_NOT_FOUND",
+      );
+      await scene.split();
     },
     1,
   ));
