@@ -175,8 +175,13 @@ export const TRIM_TOPIC = operation(TO_LEADER, async (node, request: TrimRequest
       throw fieldError("before_offset", "it must be 0 if preview_before_offset is set");
     return await topic.previewTrim(toOffset(topic, request.previewBeforeOffset), { caller });
   }
+  // A trim that follows a split does not reach the children.
+  const partitionCount = topic.splitGate?.partitionCount;
   await node.present.beforeTrim(request.topic, beforeOffset, uploadMsMaxOf(caller));
-  return await topic.trim(beforeOffset, { caller });
+  topic.splitGate?.check(partitionCount);
+  const trimmed = await topic.trim(beforeOffset, { caller });
+  topic.splitGate?.check(partitionCount);
+  return trimmed;
 });
 
 export const ERASE_DELETED_KEYS = operation(
