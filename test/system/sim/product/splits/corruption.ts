@@ -14,7 +14,7 @@ const PREFIX = "corruption/";
 
 const COUNTS = {
   repaired: "split: corrupt record repaired",
-  shared: "split: corrupt file shared by several partitions",
+  inherited: "split: corrupt record inherited",
 };
 
 interface Stored {
@@ -66,7 +66,6 @@ export const SPLIT_CORRUPTION = inEachSplitTopic(Object.values(COUNTS), (world, 
   /** As the scrubber, which would come much later. */
   const scrub = async (record: Stored) => {
     const found = findAll(damagedOf(record));
-    if (new Set(found.map(({ replica }) => replica)).size > 1) world.count(COUNTS.shared);
     await Promise.all(found.map(({ replica }) => replica?.machine.repair(record.offset)));
   };
 
@@ -81,7 +80,9 @@ export const SPLIT_CORRUPTION = inEachSplitTopic(Object.values(COUNTS), (world, 
     const record = world.pick(intact);
     const found = findAll(record.value);
     if (found.length === 0) return;
-    const { path, at } = world.pick(found);
+    const { path, at, replica } = world.pick(found);
+    const { divider, state } = replica?.machine ?? {};
+    const [lineage, isShared] = [state?.lineage, divider?.isPending];
     world.trace(`corrupt ${record.value} in ${path} on ${victim.name}`);
     victim.disk.corrupt(path, at);
     corrupted.add(record);
@@ -90,6 +91,7 @@ export const SPLIT_CORRUPTION = inEachSplitTopic(Object.values(COUNTS), (world, 
     world.beforeServerFault = Promise.race([repairing, world.sleep(3_000)]);
     await world.beforeServerFault;
     world.beforeServerFault = undefined;
+    if (isShared || state?.lineage?.raftIndex !== lineage?.raftIndex) world.count(COUNTS.inherited);
   };
 
   return {
