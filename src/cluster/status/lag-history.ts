@@ -33,7 +33,10 @@ export class LagHistory {
         const recent = before.get(state) ?? new Recent<number>();
         const { lagRecords, blockedRecords } = lagOf(state, machine.state);
         const isLowerBound = blockedRecords === undefined && state.lanes.hasPassed;
-        recent.add(interval, isLowerBound ? undefined : lagRecords);
+        // A child's first sample could be added to one that its parent has taken before the split.
+        const mayOverlap = machine.state.lineage !== undefined && !before.has(state);
+        const isExact = !isLowerBound && !mayOverlap && machine.state.isCountedFrom(state.position);
+        recent.add(interval, isExact ? lagRecords : undefined);
         this.#groups.set(state, recent);
       }
     }
