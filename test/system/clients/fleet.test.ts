@@ -18,7 +18,7 @@ import { beginSplit, whenSplit } from "./support/splits.ts";
 
 /** After these lines, the program waits for an expiry: first with a live list, and then for a lock. */
 const SPLITS = [
-  { after: "After truck-3 has reported", total: 2, killed: "growing~0" },
+  { after: "After truck-3 has reported", total: 2, killed: "growing" },
   { after: "Ben gets the lock", total: 8, killed: "growing~1" },
 ];
 
@@ -46,26 +46,35 @@ test("the fleet example prints what its README shows, on eight partitions, and w
   await runInShell(`go build\n${createTopic.replace(/fleet .*/, "growing")}`, terminal);
   await cluster.whenSettled();
   const admin = createAdmin(log);
-  const program = startInShell(`./fleet growing ${server.url} 2>&1`, terminal);
-  t.after(() => program.kill("SIGKILL"));
-  const ended = once(program, "close");
-  const lines: string[] = [];
-  const output = createInterface(program.stdout);
-  // The program would otherwise end before the split does.
-  output.on("line", (line) => {
-    if (SPLITS.some(({ after }) => line.startsWith(after))) program.kill("SIGSTOP");
-  });
-  for await (const line of output) {
-    lines.push(`${line}\n`);
-    const { total, killed } = SPLITS.find(({ after }) => line.startsWith(after)) ?? {};
-    if (total === undefined) continue;
-    await beginSplit(admin, "growing", total);
+  for (const { after, total, killed } of SPLITS) {
     const victim = await cluster.leaderOf(killed);
-    await victim.kill();
-    await cluster.restart(victim);
-    await cluster.whenSettled();
-    await whenSplit(admin, "growing", total);
-    program.kill("SIGCONT");
+    // The program knows only one server.
+    const { url } = cluster.nodes.find((node) => node !== victim) ?? assert.fail();
+    const isDue = Promise.withResolvers<void>();
+    let isSplit = false;
+    const split = async () => {
+      await isDue.promise;
+      await beginSplit(admin, "growing", total);
+      await victim.kill();
+      await cluster.restart(victim);
+      await cluster.whenSettled();
+      await whenSplit(admin, "growing", total);
+      isSplit = true;
+    };
+    // A run deletes its tenant at the end, so the next one prints the same.
+    const runUntilSplit = async () => {
+      while (!isSplit && !t.signal.aborted) {
+        const program = startInShell(`./fleet growing ${url} 2>&1`, terminal);
+        t.after(() => program.kill("SIGKILL"));
+        const ended = once(program, "close");
+        let printed = "";
+        for await (const line of createInterface(program.stdout)) {
+          printed += `${line}\n`;
+          if (line.startsWith(after)) isDue.resolve();
+        }
+        assert.deepEqual([printed, (await ended)[0]], [shown, 0]);
+      }
+    };
+    await Promise.all([split(), runUntilSplit()]);
   }
-  assert.deepEqual([lines.join(""), (await ended)[0]], [shown, 0]);
 });
