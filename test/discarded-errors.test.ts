@@ -32,6 +32,7 @@ const ALLOWED: Record<string, Record<string, number>> = {
   "Another caller awaits the same promise, or the work reports its own failure": {
     "src/archive/restoring/record-transfer.ts": 1,
     "src/archive/format/slices.ts": 1,
+    "src/base/all-of.ts": 1,
     "src/base/serial.ts": 1,
     "src/base/wait.ts": 1,
     "src/cluster/backup/archive-session.ts": 1,
