@@ -92,8 +92,8 @@ export interface NodeListener extends ReplicaListener {
   contain(error: unknown, partitionId: number): boolean;
   /** A checkpoint of this replica would let files go. */
   checkpointWanted(replicaId: number): void;
-  /** An entry has begun an erasure of keys in a replica here. */
-  keysErased(): void;
+  /** An entry has begun an erasure of keys, or the removal of foreign records, in a replica here. */
+  keysErased(delayMs?: number): void;
   /** The replica here has been read by key for the first time since it was opened. */
   readByKey(partitionId: number): void;
   /** Another replica has another record at this offset than the one here. */

@@ -620,8 +620,8 @@ export class Node implements NodeListener {
     this.work.checkpoints.want(replicaId);
   }
 
-  keysErased(): void {
-    this.#runner.keysErased();
+  keysErased(delayMs?: number): void {
+    this.#runner.keysErased(delayMs);
   }
 
   readByKey(partitionId: number): void {

@@ -66,13 +66,13 @@ export class TaskRunner {
     this.#makeDue((task) => task.followsChanges);
   }
 
-  /** An entry has begun an erasure of keys. */
-  keysErased(): void {
-    this.#makeDue((task) => task.followsErasures);
+  /** An entry has begun an erasure of keys, or the removal of foreign records. */
+  keysErased(delayMs?: number): void {
+    this.#makeDue((task) => task.followsErasures, delayMs);
   }
 
-  #makeDue(isAffected: (task: Task) => boolean | undefined): void {
-    const soonMs = this.#context.clock.monotonicMs() + SOON_MS;
+  #makeDue(isAffected: (task: Task) => boolean | undefined, delayMs = SOON_MS): void {
+    const soonMs = this.#context.clock.monotonicMs() + delayMs;
     for (const one of this.#scheduled)
       if (isAffected(one.task)) one.dueMs = Math.min(one.dueMs, soonMs);
     this.#setTimer();

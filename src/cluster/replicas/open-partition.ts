@@ -1,3 +1,4 @@
+import { allOf } from "../../base/all-of.ts";
 import { isMalformed } from "../../base/bytes.ts";
 import { hasReason, isFatal, ProglogError } from "../../base/errors.ts";
 import { generationOf, hasSplit, ownIdOf } from "../../base/generations.ts";
@@ -124,12 +125,13 @@ async function createChild(
   seed: SeedName,
 ): Promise<PartitionCheckpointer> {
   const { fs, journal } = context;
-  const checkpoint = childCheckpointOf(entry, await readSeed(fs, seed));
-  // Decoded again, as after a restart: the encoding omits tables that the child has left unused.
-  const found = { ...atCheckpoint(entry, checkpoint), conf: firstMembersOf(entry).conf };
-  const { startOffset, nextOffset, extent, state } = checkpoint;
+  let found: FoundPartition;
   try {
-    await linkFromSeed(fs, seed, topicDir(entry.id));
+    const [parents] = await allOf(readSeed(fs, seed), linkFromSeed(fs, seed, topicDir(entry.id)));
+    const checkpoint = childCheckpointOf(entry, parents);
+    // Decoded again, as after a restart: the encoding omits tables that the child has left unused.
+    found = { ...atCheckpoint(entry, checkpoint), conf: firstMembersOf(entry).conf };
+    const { startOffset, nextOffset, extent, state } = checkpoint;
     const inherited = { startOffset, nextOffset, extent };
     await addReplica(context, placeOf(entry), found, state, true, inherited);
   } catch (error) {
@@ -371,7 +373,7 @@ async function openFound(
     recent,
     keyFiles,
     seedPause,
-    onKeysErased: () => listener.keysErased(),
+    onKeysErased: (delayMs) => listener.keysErased(delayMs),
     onFirstKeyRead: () => listener.readByKey(partitionId),
     backlogMemory: context.backlogMemory,
     repair,

@@ -41,14 +41,17 @@ const QUARANTINED =
 /** Replicas that are opened, created or deleted at the same time, so that they need few open files. */
 const OPENING_MAX = 16;
 
-/**
- * Times after the creation of a new topic's replica here at which it campaigns if there is no leader yet: the other
- * nodes make their replicas meanwhile.
- */
-const FIRST_ELECTIONS_MS = [0, 50, 150, 400];
+/** The same for the children of a split. Appends wait for the last one, and those that are created together share their syncs. */
+const CHILDREN_MAX = 64;
 
-/** The same for the child of a split, for which appends are waiting. */
-const CHILD_ELECTIONS_MS = Array.from({ length: 50 }, (_, at) => 20 * at);
+/**
+ * The pauses before the campaigns of a new topic's replica here, while there is no leader yet: the other nodes make their
+ * replicas meanwhile.
+ */
+const FIRST_PAUSES_MS = [0, 50, 100, 250];
+
+/** The same for the child of a split, for which appends are waiting. They last 5 s, because a busy server can be seconds behind. */
+const CHILD_PAUSES_MS = Array.from({ length: 80 }, (_, at) => (at === 0 ? 0 : 20 + at));
 
 /** A replica that is out of service. It is not open, and its files and journal entries are kept. */
 export interface DamagedReplica {
@@ -322,16 +325,16 @@ export class Reconciler {
    * again. Resolves when that is done. Steps that fail are repeated.
    */
   async reconcile(partitionIds: Iterable<number>): Promise<void> {
-    await this.#settleAll([...partitionIds, ...this.#unborn]);
+    await this.#settleAll([...partitionIds, ...this.#unborn], OPENING_MAX);
     if (!this.#isClosing) this.#track(this.seeds.sweep());
   }
 
   /** Called when a seed is complete. Appends wait for these replicas, so they do not wait for the next {@link reconcile}. */
   createChildren(): void {
-    if (!this.#isClosing) this.#track(this.#settleAll([...this.#unborn]));
+    if (!this.#isClosing) this.#track(this.#settleAll([...this.#unborn], CHILDREN_MAX));
   }
 
-  async #settleAll(partitionIds: readonly number[]): Promise<void> {
+  async #settleAll(partitionIds: readonly number[], atOnceMax: number): Promise<void> {
     const { state } = this.#catalogue;
     this.#unborn.clear();
     const due = [...new Set(partitionIds)].filter((partitionId) => {
@@ -339,7 +342,7 @@ export class Reconciler {
       const wanted = entry && placeOn(entry, this.#context.server.nodeId)?.replicaId;
       return wanted !== this.#replicaHere(partitionId);
     });
-    await forEachOf(due, OPENING_MAX, (partitionId) => this.settle(partitionId).catch(() => {}));
+    await forEachOf(due, atOnceMax, (partitionId) => this.settle(partitionId).catch(() => {}));
   }
 
   /**
@@ -413,18 +416,23 @@ export class Reconciler {
   #elect({ partitionId, raft }: PartitionCheckpointer, isChild: boolean): void {
     if (raft.leaderReplicaId !== undefined) return;
     const { appliedTerm } = raft;
-    const cancels = (isChild ? CHILD_ELECTIONS_MS : FIRST_ELECTIONS_MS).map((delayMs) =>
-      this.#context.clock.schedule(delayMs, () => {
-        // During a transfer, the first leader knows no leader again, and must not compete with its successor.
-        const hadLeader = raft.leaderReplicaId !== undefined || raft.appliedTerm > appliedTerm;
-        // So frequent a campaign would interrupt an election whose votes are being synced.
-        const isVoting = isChild && raft.term > appliedTerm;
-        if (!hadLeader && !isVoting) raft.campaign();
-      }),
-    );
-    this.#elections.set(partitionId, () => {
-      for (const cancel of cancels) cancel();
-    });
+    const pausesMs = (isChild ? CHILD_PAUSES_MS : FIRST_PAUSES_MS).values();
+    // One timer at a time, because a busy server would otherwise run several campaigns in a row.
+    const scheduleNext = () => {
+      const { value: pauseMs } = pausesMs.next();
+      if (pauseMs !== undefined)
+        this.#elections.set(partitionId, this.#context.clock.schedule(pauseMs, campaign));
+    };
+    const campaign = () => {
+      // During a transfer, the first leader knows no leader again, and must not compete with its successor.
+      const hadLeader = raft.leaderReplicaId !== undefined || raft.appliedTerm > appliedTerm;
+      // So frequent a campaign would interrupt an election whose votes are being synced.
+      const isVoting = isChild && raft.term > appliedTerm;
+      if (hadLeader || isVoting || this.#isClosing) return;
+      scheduleNext();
+      raft.campaign();
+    };
+    scheduleNext();
   }
 
   async #remove(partitionId: number, replicaId: number): Promise<void> {

@@ -1,3 +1,4 @@
+import { allOf } from "../../base/all-of.ts";
 import { bytesEqual, MalformedBytesError, NewerFormatError } from "../../base/bytes.ts";
 import type { Logger } from "../../base/environment.ts";
 import { hasReason, isFatal, madeByNewer, ProglogError, platformCode } from "../../base/errors.ts";
@@ -99,8 +100,7 @@ export async function addReplica(
     state,
   };
   if (isDirectorySynced) {
-    await writeCheckpoint(fs, dir, checkpoint);
-    await syncDirectory(fs, TOPICS_DIR);
+    await allOf(writeCheckpoint(fs, dir, checkpoint), syncDirectory(fs, TOPICS_DIR));
   } else {
     await writeFirstCheckpoint(fs, dir, checkpoint);
   }

@@ -6,6 +6,9 @@ import type { Pass, VisitRecord } from "./pass.ts";
 import { noteProgress } from "./progress.ts";
 import type { Rule, Sweep } from "./rule.ts";
 
+/** The time from the pruning to the first pass, whose steps would otherwise delay the appends that have waited for the split. */
+export const DIVIDING_DELAY_MS = 1_000;
+
 /**
  * The rule that removes the foreign records after a split (ADR 109). It has every inherited segment rewritten, even one without such
  * records, because other partitions may share its files.

@@ -33,7 +33,7 @@ import { framesOfBlock, type RecordBlock } from "../../storage/record-block.ts";
 import { Cleaner } from "../cleanup/cleaner.ts";
 import { newBytesOf } from "../cleanup/compaction-plan.ts";
 import { Compactor } from "../cleanup/compactor.ts";
-import { Divider } from "../cleanup/divider.ts";
+import { DIVIDING_DELAY_MS, Divider } from "../cleanup/divider.ts";
 import type { CompactionProgress, TombstoneBounds } from "../cleanup/progress.ts";
 import { isSegmentOld, type RetainedSegment, segmentBytesOf } from "../cleanup/retention.ts";
 import { SizeMeter } from "../cleanup/size-meter.ts";
@@ -115,8 +115,8 @@ interface ReplicaOptions extends StoredPartition {
   readonly seedPause?: SeedPause;
   /** Called at the first search of the key index. */
   readonly onFirstKeyRead?: () => void;
-  /** Called while an entry is applied that begins an erasure of keys, or the removal of foreign records. */
-  readonly onKeysErased?: () => void;
+  /** Called while an entry is applied that begins an erasure of keys, or the removal of foreign records. The cleaner may wait `delayMs`. */
+  readonly onKeysErased?: (delayMs?: number) => void;
   /** Replaces {@link SPLIT_BYTES_MIN}. */
   readonly splitBytesMin?: number | undefined;
   /** Without it, consumer groups read nothing ahead. */
@@ -424,7 +424,8 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     if (accepted.parts.length > 0) this.#append(accepted.parts, index, held);
     accepted.release();
     if (lineage?.raftIndex !== this.state.lineage?.raftIndex) this.#hideForeign(index);
-    if (lineage !== this.state.lineage && this.divider.isDue) this.#options.onKeysErased?.();
+    if (lineage !== this.state.lineage && this.divider.isDue)
+      this.#options.onKeysErased?.(DIVIDING_DELAY_MS);
     this.#followIds();
     if (keyErasure !== this.state.keyErasure) {
       this.keyEraser.followErasure(keyErasure);

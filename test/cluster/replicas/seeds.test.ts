@@ -146,6 +146,33 @@ test("the children share their parent's files, and have leaders at once", async 
   }
 });
 
+test("a child has a leader at once when its other replicas are created seconds later", async () => {
+  const cluster = await withTopic(3);
+  const [first = assert.fail(), ...late] = cluster.running();
+  for (const { fs } of late)
+    fs.failNext({ op: "link", path: /^topics\/\d+\//, times: ALWAYS }, "ENOSPC");
+  await cluster.run(split(first.node, 8));
+  await cluster.clock.advance(1_500);
+  for (const { fs } of late) fs.clearFaults();
+  await cluster.until(() => allPartitions(8).every((one) => late.some((at) => replicaOf(at, one))));
+  await cluster.clock.advance(150);
+  assert.deepEqual(
+    allPartitions(8).filter((one) => !leaderOf(cluster, one, 8)),
+    [],
+  );
+});
+
+test("the cleaner begins a second after the pruning, when the waiting appends have been served", async () => {
+  const cluster = await withTopic(1);
+  const machines = () => [0, 1].map((one) => replicaOf(cluster.server("a"), one)?.machine);
+  await cluster.run(split(cluster.node("a"), 2));
+  await cluster.until(() => machines().every((one) => one?.divider.isDue));
+  await cluster.clock.advance(800);
+  assert.ok(machines().every((one) => one?.divider.endOffset === 0));
+  await cluster.clock.advance(500);
+  assert.ok(machines().every((one) => one?.divider.isPending === false));
+});
+
 for (const [serverCount, ending] of [
   [1, "a power cut"],
   [1, "a kill and then a power cut"],
