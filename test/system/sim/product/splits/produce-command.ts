@@ -20,7 +20,9 @@ export const SPLIT_PRODUCE_COMMAND = inEachSplitTopic(
         const pipe = new PassThrough();
         const undo = simulateInput(pipe);
         const words = ["produce", name, "--input=json", "--batch-records=2", "--retry-for=5m"];
-        if (world.chance(0.5)) words.push("--producer-id=pipe");
+        // Without this flag, the command does not wait for a single server that is down.
+        if (world.cluster.machines.length === 1 || world.chance(0.5))
+          words.push("--producer-id=pipe");
         const running = proglog(world, host, words).finally(undo);
         await world.repeat(50, 800, async () => {
           for (let left = world.integer(1, 3); left > 0; left -= 1) {
