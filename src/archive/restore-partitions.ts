@@ -36,7 +36,7 @@ import { partitionedSourceOf } from "./restoring/restore-source.ts";
 import { type AlignedState, SharedState, withPartitionCount } from "./restoring/shared-state.ts";
 import { SplitFamily } from "./restoring/split-family.ts";
 import { withLineageOf, withSplits } from "./restoring/split-plans.ts";
-import { NOTHING_RESTORED } from "./restoring/transaction-cuts.ts";
+import { AT_CUT, NOTHING_RESTORED } from "./restoring/transaction-cuts.ts";
 import type { ArchiveStore } from "./stores/store.ts";
 
 /** Where a partitioned topic is restored to. */
@@ -172,12 +172,14 @@ async function planPartitions(
     const isInherited = planner !== own;
     opened.push({ partition, archive: planner?.archive ?? archive, family, isInherited, planner });
   }
-  const missing = opened.filter(isMissing);
-  if (opened.length === 0 || (missing.length > 0 && !allowsMissing)) {
+  const refusalOf = (missing: typeof opened) => {
     const isInherited = missing.length > 0 && missing.every((one) => one.isInherited);
     const numbers = missing.map(({ partition }) => partition);
-    throw incomplete(store, topic, numbers, isInherited ? SPLIT_SINCE : "");
-  }
+    return incomplete(store, topic, numbers, isInherited ? SPLIT_SINCE : "");
+  };
+  const missing = allowsMissing ? [] : opened.filter(isMissing);
+  const needsBackup = (one: (typeof opened)[0]) => cut === undefined || one.planner === undefined;
+  if (opened.length === 0 || missing.some(needsBackup)) throw refusalOf(missing);
   const planners = opened.flatMap(({ planner }) => planner ?? []);
   const last = planners.at(-1);
   const found: FoundPartition[] = [];
@@ -187,6 +189,8 @@ async function planPartitions(
   };
   for (const one of opened)
     found.push({ ...one, plan: one.planner && (await planOf(one.planner)) });
+  const lacking = missing.filter(({ partition }) => !isAtParentsCut(partition, found));
+  if (lacking.length > 0) throw refusalOf(lacking);
   for (const { planner, plan } of mayBeInexact ? [] : found) {
     if (planner !== undefined && plan?.flaw !== undefined)
       throw await planner.refusal(plan.flaw, untilUs, planners);
@@ -199,6 +203,17 @@ const SPLIT_SINCE = ". It has their records only up to the last backup before th
 /** A child lacks no more than its parent if that has no backup from after the split either. */
 function isMissing({ archive, planner }: Omit<FoundPartition, "plan">): boolean {
   return planner === undefined || planner.newestUs !== archive.head?.state?.timeUs;
+}
+
+/** Whether a child without a backup gets all that its ancestor gets, because both are restored to a cut from before their split. */
+function isAtParentsCut(partition: number, found: readonly FoundPartition[]): boolean {
+  const { archive, family, plan, planner } = found.find((one) => one.partition === partition) ?? {};
+  const parent = found.find(
+    (one) => !one.isInherited && one.archive.head?.topicId === archive?.head?.topicId,
+  )?.plan;
+  if (parent === undefined || plan?.cut !== AT_CUT || plan.flaw !== undefined) return false;
+  const savedEnd = Math.min(plan.endOffset, planner?.topic.state?.nextOffset ?? 0);
+  return family?.fits(parent.state) === true && savedEnd >= parent.endOffset;
 }
 
 function fittedPlan({ archive, family, isInherited, planner, plan }: FoundPartition) {

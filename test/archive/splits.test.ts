@@ -181,30 +181,36 @@ for (const when of ["before", "after"])
     );
   });
 
-test("a cut from before a split gives each child the records of its parent", async (t) => {
-  const { backUp, clock, node, restore, split, store, write } = await begin(t);
-  const { transactions } = node.cluster;
-  const commit = async (id: string) => {
-    const partitionId = entriesOf(node).at(-1)?.id ?? 0;
-    const part = { records: [toBody({ key: MOVED, value: id })], conditions: [], readOnly: [] };
-    const ids = [partitionId, node.topics.topic("default").info.id];
-    const plan = async () => ids.map((one) => ({ ...part, partitionId: one }));
-    const options = { firstAttemptMs: undefined, writer: undefined, settlement: undefined };
-    await transactions.commit(partitionId, { id, plan, ...options }, new AbortSource());
-    await clock.advance(2_000);
-  };
-  await write("a");
-  await commit("early");
-  await new CutWriter(store, transactions.cuts).write(
-    (await transactions.cuts.take()) ?? assert.fail(),
-  );
-  await split(4);
-  const expected = await contentOf(node);
-  await commit("late");
-  await backUp();
-  const { cut, content } = await restore();
-  assert.deepEqual([cut?.number, content], [1, expected]);
-});
+for (const saved of ["all partitions", "the parent", "the parent, without the cut's records"])
+  test(`a cut from before a split gives each child the records of its parent, or fails (saved: ${saved})`, async (t) => {
+    const { backUp, clock, node, restore, split, store, write } = await begin(t);
+    const { transactions } = node.cluster;
+    const commit = async (id: string, key = MOVED) => {
+      const partitionId = entriesOf(node).at(key === MOVED ? -1 : 0)?.id ?? 0;
+      const part = { records: [toBody({ key, value: id })], conditions: [], readOnly: [] };
+      const ids = [partitionId, node.topics.topic("default").info.id];
+      const plan = async () => ids.map((one) => ({ ...part, partitionId: one }));
+      const options = { firstAttemptMs: undefined, writer: undefined, settlement: undefined };
+      await transactions.commit(partitionId, { id, plan, ...options }, new AbortSource());
+      await clock.advance(2_000);
+    };
+    await write("a");
+    if (saved !== "all partitions") await backUp();
+    await commit("early");
+    await new CutWriter(store, transactions.cuts).write(
+      (await transactions.cuts.take()) ?? assert.fail(),
+    );
+    if (saved === "the parent") await backUp();
+    await split(4);
+    const expected = await contentOf(node);
+    await commit("late");
+    if (saved !== "all partitions") await commit("later", OF_PARENT);
+    await backUp(saved === "all partitions" ? undefined : [0]);
+    if (saved.includes("without"))
+      return await assert.rejects(restore(), { reason: /^ARCHIVE_IN(COMPLETE|EXACT)$/ });
+    const { cut, content } = await restore();
+    assert.deepEqual([cut?.number, content], [1, expected]);
+  });
 
 for (const when of ["before", "after"])
   test(`a running job and the output of its transaction agree at a cut ${when} that`, async (t) => {
