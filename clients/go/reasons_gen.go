@@ -287,7 +287,7 @@ const ReasonReplicaExists Reason = "REPLICA_EXISTS"
 // ReasonReplicaMissing: The source server has no replica of the topic.
 const ReasonReplicaMissing Reason = "REPLICA_MISSING"
 
-// ReasonSplitBlocked: A split could not finish, because a replica is down, behind, damaged or being moved, a server lacks disk space, memory or hard links, or the previous split is unfinished. Nothing was changed.
+// ReasonSplitBlocked: A split could not finish, because a replica is down, behind, damaged or being moved, a server lacks disk space, memory or hard links, or the previous split is unfinished. A running Kafka group that has no committed offset in a partition with records also prevents it. Nothing was changed.
 const ReasonSplitBlocked Reason = "SPLIT_BLOCKED"
 
 // ReasonPlacementStale: The cluster's servers or replicas changed while this change was being planned. Nothing was changed.

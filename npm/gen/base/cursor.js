@@ -25,6 +25,10 @@ export function formatCursor(cursor) {
     const time = timeUs > 0 && parts.includes("") ? `${includesOpen ? "0" : ""}${digits(timeUs)}_` : "";
     return joinCursor(parts, topicId, time);
 }
+/** Sets `isBeforeSplit` in the text of a cursor that has a position, and lacks that mark. */
+export function markedBeforeSplit(text) {
+    return text.replace(/^c-*/, "$&0");
+}
 export function formatPosition({ offset, cleanOffset }) {
     return cleanOffset === 0 ? digits(offset) : `${digits(offset)}_${digits(cleanOffset)}`;
 }
