@@ -80,6 +80,10 @@ class MappedFile extends BunFile {
     return this.#copy(target, 0, target.length, at) ? target.length : await super.read(target, at);
   }
 
+  override tryRead(target: Uint8Array, start: number, length: number, at: number): boolean {
+    return this.#copy(target, start, length, at) || super.tryRead(target, start, length, at);
+  }
+
   override startRead(
     target: Uint8Array,
     start: number,

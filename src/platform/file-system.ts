@@ -81,6 +81,13 @@ export interface File {
    * @returns bytes read; less than `target.length` only at the end of the file.
    */
   read(target: Uint8Array, at: Position): Promise<number>;
+  /**
+   * Reads `length` bytes from `at` into `target` from `start` on, if that needs no waiting. It never throws.
+   *
+   * @returns false if the caller must use {@link read}, which also reports errors and the end of the file. That part of
+   *   `target` is then undefined. Any call may return false, and on some platforms all do
+   */
+  tryRead(target: Uint8Array, start: number, length: number, at: number): boolean;
   /** See {@link startRead}. Only adapters for which it is cheaper than {@link read} have it. */
   startRead?(target: Uint8Array, start: number, length: number, at: number, done: ReadDone): void;
   /**

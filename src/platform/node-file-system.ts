@@ -35,6 +35,7 @@ import type {
   OpenOptions,
   ReadDone,
 } from "./file-system.ts";
+import { readCached } from "./page-cache.ts";
 import { IS_DENO } from "./runtime.ts";
 
 /** Magic numbers of btrfs, ZFS and bcachefs in `statfs` of Linux. */
@@ -228,6 +229,10 @@ export class NodeFile implements File {
       }
       return got;
     });
+  }
+
+  tryRead(target: Uint8Array, start: number, length: number, at: number): boolean {
+    return !this.#isClosed && readCached(this.fd, target, start, length, at);
   }
 
   startRead(target: Uint8Array, start: number, length: number, at: number, done: ReadDone): void {

@@ -224,6 +224,12 @@ class OverlayFile implements File {
     return wanted.length;
   }
 
+  tryRead(target: Uint8Array, start: number, length: number, at: number): boolean {
+    const { baseBytes, pages } = this.#content;
+    const isUnchanged = pages.size === 0 && at + length <= baseBytes;
+    return isUnchanged && this.#base?.tryRead(target, start, length, at) === true;
+  }
+
   async write(parts: readonly Uint8Array[], at: Position): Promise<void> {
     const content = this.#use("write");
     let position: number = at;

@@ -153,6 +153,11 @@ class QuotaFile implements File {
     return this.#use("reads", () => this.#base.read(target, at));
   }
 
+  /** It takes no thread, and therefore no part of the quota. */
+  tryRead(target: Uint8Array, start: number, length: number, at: number): boolean {
+    return !this.#isClosed && this.#base.tryRead(target, start, length, at);
+  }
+
   startRead(target: Uint8Array, start: number, length: number, at: number, done: ReadDone): void {
     if (this.#isClosed) {
       queueMicrotask(() => done(closedFileError(), 0));

@@ -30,6 +30,7 @@ export function patchedFile(file: File, patches: readonly Patch[]): File {
       applyPatches(target.subarray(0, count), at, patches);
       return count;
     },
+    tryRead: () => false,
     size: () => file.size(),
     write: (parts, at) => file.write(parts, at),
     truncate: (sizeBytes) => file.truncate(sizeBytes),

@@ -3,6 +3,8 @@ import type { File, FileSystem, OpenOptions } from "../platform/file-system.ts";
 /** An open file, and how many operations use it. */
 interface Opened {
   readonly file: Promise<File>;
+  /** Set once {@link file} has resolved. */
+  ready: File | undefined;
   users: number;
   /** To be closed after the last operation. */
   isRetired: boolean;
@@ -37,6 +39,11 @@ export class SegmentFile {
     if (this.#writer !== undefined) return this.#use(this.#writer, work);
     this.#reader ??= this.#open("read");
     return this.#use(this.#reader, work);
+  }
+
+  /** See `File.tryRead`. It returns false while the file is not open. */
+  tryRead(target: Uint8Array, start: number, length: number, at: number): boolean {
+    return (this.#writer ?? this.#reader)?.ready?.tryRead(target, start, length, at) === true;
   }
 
   /** The file must be there. */
@@ -105,12 +112,18 @@ export class SegmentFile {
   }
 
   #open(mode: OpenOptions["mode"]): Opened {
-    const opened = { file: this.#fs.open(this.path, { mode }), users: 0, isRetired: false };
-    // Its users get the rejection; the next one tries again.
-    opened.file.catch(() => {
-      if (this.#reader === opened) this.#reader = undefined;
-      if (this.#writer === opened) this.#writer = undefined;
-    });
+    const file = this.#fs.open(this.path, { mode });
+    const opened: Opened = { file, ready: undefined, users: 0, isRetired: false };
+    file.then(
+      (ready) => {
+        opened.ready = ready;
+      },
+      // Its users get the rejection; the next one tries again.
+      () => {
+        if (this.#reader === opened) this.#reader = undefined;
+        if (this.#writer === opened) this.#writer = undefined;
+      },
+    );
     return opened;
   }
 

@@ -25,6 +25,10 @@ export class Store extends SegmentFile {
     return super.read(patches === undefined ? work : (file) => work(patchedFile(file, patches)));
   }
 
+  override tryRead(target: Uint8Array, start: number, length: number, at: number): boolean {
+    return this.patches === undefined && super.tryRead(target, start, length, at);
+  }
+
   /** @throws STORE_CORRUPT when the disk cannot read it, or when it is not there */
   size(): Promise<number> {
     return this.#checked(() => this.read((file) => file.size()));

@@ -45,6 +45,9 @@ interface SimFault {
 /** Operations that leave the disk as it is. */
 const LOOKS: ReadonlySet<SimOperation> = new Set(["list", "exists", "size", "read", "close"]);
 
+/** What a failed `File.tryRead` leaves in its target. */
+const UNDEFINED_BYTE = 0xa5;
+
 /** Called before each operation with its number (from 1), name and path. Throw {@link SimCrash} to stop there. */
 type StepCallback = (step: number, op: SimOperation, path: string) => void;
 
@@ -109,6 +112,8 @@ export class SimFileSystem implements FileSystem {
   steps = 0;
   /** Bytes read from files in this life. */
   readBytes = 0;
+  /** The chance that `File.tryRead` succeeds. Unless a test sets it, the seed chooses one for each life. */
+  hitChance: number | undefined;
   #stopped: SimCrash | undefined;
   #isCut = false;
 
@@ -287,16 +292,24 @@ export class SimFileSystem implements FileSystem {
       refuse(op, isClosed);
       return await this.#run(op, path, work);
     };
+    const copy = (target: Uint8Array, at: number) => {
+      const bytes = node.read(target, at);
+      this.readBytes += bytes;
+      return bytes;
+    };
+    const read: File["read"] = (target, at) => run("read", { apply: () => copy(target, at) });
+    const takeHit = () => this.#takeHit(path);
     return {
       size: () => run("size", { apply: () => node.size }),
-      read: (target, at) =>
-        run("read", {
-          apply: () => {
-            const bytes = node.read(target, at);
-            this.readBytes += bytes;
-            return bytes;
-          },
-        }),
+      read,
+      tryRead(target, start, length, at) {
+        const part = target.subarray(start, start + length);
+        // A test that replaces `read` must see every read.
+        const isHit = this.read === read && !isClosed && at + length <= node.size && takeHit();
+        if (isHit) copy(part, at);
+        else part.fill(UNDEFINED_BYTE);
+        return isHit;
+      },
       write: async (parts, at) => {
         const bytes = concat(parts);
         const writePart = () => {
@@ -457,6 +470,17 @@ export class SimFileSystem implements FileSystem {
     return value as T;
   }
 
+  /** Whether a read finds its bytes in the page cache. One that a test watches, delays or fails never does. */
+  #takeHit(path: string): boolean {
+    if (this.#stopped !== undefined || this.#onStep !== undefined) return false;
+    if (this.#faults.some(({ match }) => fits(match, "read", path))) return false;
+    if (this.#holdOf("read", path) !== undefined) return false;
+    this.hitChance ??= this.#mood();
+    if (this.#random() >= this.hitChance) return false;
+    this.steps += 1;
+    return true;
+  }
+
   /** The code that this operation must fail with, or undefined. */
   #takeFault(op: SimOperation, path: string, needsRoom: boolean): string | undefined {
     for (const fault of this.#faults) {
@@ -496,7 +520,7 @@ export class SimFileSystem implements FileSystem {
     this.#holds.clear();
   }
 
-  /** One number for the whole cut: with one chance for all, losing or keeping everything would never be seen. */
+  /** One chance for a whole cut or life: with the same chance for all, neither extreme would ever be seen. */
   #mood(): number {
     const way = this.#random();
     if (way < 0.2) return 0;

@@ -30,6 +30,19 @@ export const CONTENTS: Readonly<Record<string, FileSystemCase>> = {
     assert.equal(await read(0, 1, 0), "EBADF");
   },
 
+  "tryRead() fills exactly its part of the target, or returns false": async (fs) => {
+    const file = await fs.open("a", { mode: "create" });
+    await file.write([Uint8Array.of(1, 2, 3, 4, 5)], toPosition(0));
+    for (let round = 0; round < 20; round += 1) {
+      const target = new Uint8Array(6);
+      if (file.tryRead(target.subarray(1), 1, 3, 2))
+        assert.deepEqual([...target], [0, 0, 3, 4, 5, 0]);
+      assert.equal(file.tryRead(target, 0, 4, 2), false);
+    }
+    await file.close();
+    assert.equal(file.tryRead(new Uint8Array(1), 0, 1, 0), false);
+  },
+
   "open() as create makes an empty file, and does not cut one that is there": async (fs) => {
     await withFile(fs.open("a", { mode: "create" }), async (file) => {
       assert.equal(await file.size(), 0);

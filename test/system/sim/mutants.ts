@@ -106,6 +106,7 @@ function withoutSync(file: File): File {
   return {
     size: () => file.size(),
     read: (target, at) => file.read(target, at),
+    tryRead: (target, start, length, at) => file.tryRead(target, start, length, at),
     write: (parts, at) => file.write(parts, at),
     truncate: (bytes) => file.truncate(bytes),
     sync: () => Promise.resolve(),
