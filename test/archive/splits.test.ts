@@ -5,6 +5,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { CutWriter } from "../../src/archive/cuts/cut-writer.ts";
+import { listedTopics } from "../../src/archive/format/cluster-archive.ts";
+import { wholeTopics } from "../../src/archive/format/partitioned-topics.ts";
+import { TopicChoice } from "../../src/archive/restoring/topic-choice.ts";
 import { AbortSource } from "../../src/base/abortable.ts";
 import { encodeText } from "../../src/base/bytes.ts";
 import { ProglogError } from "../../src/base/errors.ts";
@@ -21,7 +24,7 @@ import { readOnly } from "../support/read-only.ts";
 import { nodeOptions } from "../support/simulated/node.ts";
 import { isAtLeast } from "../support/tier.ts";
 import { toBody } from "../topics/cleanup/mirror.ts";
-import { sourceOf } from "./local-topics.ts";
+import { sourceOf, topicsIn } from "./local-topics.ts";
 import { begin, contentOf, entriesOf, KEYS, MOVED, OF_PARENT, without } from "./split-topic.ts";
 
 // Goal: a topic that has split is restored to any time with the partitions that it had then, and each record once.
@@ -88,6 +91,19 @@ test("a child without a backup is refused, or restored from its parent's last ba
   assert.match(partial.results[2]?.notes.join() ?? "", /lacks everything after/);
   assert.deepEqual((await restore({ untilUs: before.untilUs })).content, before.content);
   await assert.rejects(restore({ untilUs: unsaved.untilUs }), { reason: "ARCHIVE_INEXACT" });
+});
+
+test("a topic is found by its name if only the cluster's list was saved since its split", async (t) => {
+  const { backUp, clock, node, split, store, write } = await begin(t);
+  const firstId = entriesOf(node)[0]?.id;
+  await write("a");
+  await backUp();
+  await split(2);
+  const topics = listedTopics(entriesOf(node).map((entry) => ({ ...entry, topicId: entry.id })));
+  const list = { clusterId: "", timeUs: clock.wallUs(), topics };
+  const choice = new TopicChoice(store, wholeTopics(await topicsIn(store)), list, undefined);
+  assert.notEqual(topics[0]?.topicId, firstId);
+  assert.equal((await choice.topicNamed("t", false))?.topicId, firstId);
 });
 
 test("an upload that a split overtakes does not save the earlier state with gaps", async (t) => {

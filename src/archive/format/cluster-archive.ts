@@ -1,5 +1,5 @@
 import { hasReason, ProglogError } from "../../base/errors.ts";
-import type { Generations } from "../../base/generations.ts";
+import { type Generations, hasSplit } from "../../base/generations.ts";
 import { parsePartitionName } from "../../base/partitions.ts";
 import { topicIdOf } from "../../topics/records/partitioning.ts";
 import { type ArchiveStore, unlessRefused } from "../stores/store.ts";
@@ -10,6 +10,8 @@ import { lastReceipt, putReceipt, shouldHaveList } from "./list-receipts.ts";
 interface ListedTopic {
   readonly name: string;
   readonly topicId: number;
+  /** Only if the topic has split. Its partitions may not have been saved since, and then know no later ID. */
+  readonly firstId?: number | undefined;
 }
 
 /** The topics of a cluster at one moment, and its tokens and grants. */
@@ -33,6 +35,7 @@ export function topicOf({ name, topicId, generations }: Entry): ListedTopic {
   return {
     name: parsed.topic,
     topicId: generations?.at(-1)?.id ?? topicIdOf(topicId, parsed.partition),
+    ...(hasSplit(generations) && { firstId: generations?.[0]?.id }),
   };
 }
 

@@ -128,9 +128,11 @@ export class TopicChoice {
 
   /** The ID that the cluster's list has for a name, or the first ID of that topic if the archive knows that it has grown. */
   listedId(name: string): number | undefined {
-    const listed = this.#cluster?.topics.find((topic) => topic.name === name)?.topicId;
-    const grown = this.#topics.find(({ generations }) =>
-      generations?.some(({ id }) => id === listed),
+    const { topicId: listed, firstId } =
+      this.#cluster?.topics.find((topic) => topic.name === name) ?? {};
+    const grown = this.#topics.find(
+      ({ topicId, generations }) =>
+        topicId === firstId || generations?.some(({ id }) => id === listed),
     );
     return grown?.topicId ?? listed;
   }
