@@ -26,6 +26,7 @@ const textOf = (bytes: Uint8Array) => Buffer.from(bytes).toString();
 class FakeTopic {
   readonly partitions: Stored[][];
   readCount = 0;
+  callCount = 0;
   heldBytes = 0;
   heldBytesMax = 0;
   /** Partitions then return fewer keys than they could, or none. */
@@ -52,6 +53,7 @@ class FakeTopic {
       : all.slice(0, position?.before).reverse();
     const page = rest.slice(0, this.isSlow ? this.#random(pageSize + 1) : pageSize);
     this.readCount += page.length;
+    this.callCount += 1;
     const runs = page.map(({ key, offset, timeUs }) => {
       const numbers = { offsets: Float64Array.of(offset), appendTimesUs: Float64Array.of(timeUs) };
       const spans = encodeRecords([{ key: encodeText(key), value: this.value }]);
@@ -137,6 +139,13 @@ for (const isAscending of [false, true]) {
     assert.ok(topic.heldBytesMax < 1_500_000);
   });
 }
+
+test("the later pages of a newest-first list ask about as many partitions as they have keys", async () => {
+  const topic = new FakeTopic(64, 1_000);
+  const pages = await topic.list(false, 10);
+  assert.deepEqual([pages.flat(), pages.length], [topic.keys(false), 100]);
+  assert.ok(topic.callCount < 15 * pages.length, `${topic.callCount} calls`);
+});
 
 test("a partition keeps its order in a list if its leader's clock was set back", async () => {
   const topic = new FakeTopic(2, 0);

@@ -111,14 +111,18 @@ class WholeList {
     const { context, topic } = this.#whole;
     const { clock } = context.server;
     let needed = merge.needed(sources);
+    const untimed = needed.filter(({ mark }) => mark.timeUs === Number.POSITIVE_INFINITY);
     // The first responses show how large the records are.
-    await this.#readAll(needed.slice(0, LARGE_PARTS_AT_ONCE), needed.length);
-    await this.#readAll(needed.slice(LARGE_PARTS_AT_ONCE), needed.length);
+    await this.#readAll(untimed.slice(0, LARGE_PARTS_AT_ONCE), needed.length);
+    await this.#readAll(untimed.slice(LARGE_PARTS_AT_ONCE), needed.length);
     // The time counts from here, because no record could be returned earlier.
     const dueMs = clock.monotonicMs() + SEARCH_MS_MAX;
+    // The partitions with the newest records come first, and the page may be full before the others are read.
+    let width = untimed.length < needed.length ? LARGE_PARTS_AT_ONCE : sources.length;
     for (needed = merge.needed(sources); needed.length > 0; needed = merge.needed(sources)) {
       if (this.#isLate || clock.monotonicMs() >= dueMs) break;
-      await this.#readAll(needed, needed.length);
+      await this.#readAll(needed.slice(0, width), needed.length);
+      width *= 2;
     }
     const { records, after } = merge.finish(needed[0]?.mark);
     const { bounds, place } = this.#request;
