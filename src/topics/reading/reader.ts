@@ -37,6 +37,9 @@ const SEARCHED_MIN = 1_024;
 const SEARCHED_MAX = 65_536;
 const SEARCH_LIMITS = { recordsMax: SEARCHED_MAX, bytesMax: MIB };
 
+/** A search by time reads its last candidates together when they have about this size. */
+const NEAR_BYTES_MAX = 32 * KIB;
+
 /** Decoding fewer bytes of batches together with their neighbours costs less than a read of their own. */
 const BATCHES_BYTES_MIN = 8 * KIB;
 
@@ -139,24 +142,34 @@ export class PartitionReader {
 
   /** See `Topic.resolve`. @param streamRecordsEnd no state or closing mark of an HTTP stream follows it */
   async resolve(start: StartPlace, streamRecordsEnd = 0): Promise<number> {
-    const [first, next] = [this.#state.startOffset, this.endOffset];
     switch (start.at) {
       case "first":
-        return first;
+        return this.#state.startOffset;
       case "offset":
         this.#checkRange(start.offset);
         return start.offset;
       case "last":
         return await this.#lastRecords(start.count, streamRecordsEnd);
-      case "time": {
-        const { timeUs } = start;
-        const { timeResets: resets } = this.#state;
-        const range = { first, next, resets, timeUs, nowUs: this.#topic.clock.wallUs() };
-        const found = await findTime(range, (offset, end) => this.#timeBetween(offset, end));
+      case "time":
         // The record may have been trimmed meanwhile.
-        return Math.max(found, this.#state.startOffset);
-      }
+        return Math.max(await this.#findTime(start.timeUs), this.#state.startOffset);
     }
+  }
+
+  #findTime(timeUs: number): Promise<number> {
+    const { lastAppendTimeUs: lastUs, nextOffset, startOffset: first, timeResets } = this.#state;
+    const { clock, log } = this.#topic;
+    const limits = { bytesMax: NEAR_BYTES_MAX, waiter: "none" } as const;
+    return findTime(
+      { first, next: this.endOffset, resets: timeResets, timeUs, nowUs: clock.wallUs(), lastUs },
+      (offset, end) => this.#timeBetween(offset, end),
+      {
+        countMax: (NEAR_BYTES_MAX * (nextOffset - first)) / log.decodedBytes,
+        read: async (offset, endOffset) =>
+          (await this.readKept(offset, { ...limits, recordsMax: endOffset - offset, endOffset })) ??
+          emptyRun(offset),
+      },
+    );
   }
 
   /** The offset of the last but `count` record. Removed and aborted records do not count, nor do hidden ones. */
@@ -465,6 +478,8 @@ export class PartitionReader {
 
   /** The append time of the record at `offset`; 0 when it was trimmed meanwhile. */
   async appendTimeAt(offset: Offset): Promise<number> {
+    const inMemory = this.#topic.recent.appendTimeAt(offset);
+    if (inMemory !== undefined && offset >= this.#state.startOffset) return inMemory;
     try {
       const read = () => this.#topic.log.read(offset);
       return decodeRecord(await this.#repairing(offset, read), offset).appendTimeUs;

@@ -186,6 +186,12 @@ export class RecentRecords {
     return runOf([block], offset);
   }
 
+  /** The append time of the record at `offset`, if it is here. */
+  appendTimeAt(offset: number): number | undefined {
+    const block = this.#blocks[this.#find(offset)];
+    return block?.appendTimeUsOf(offset - block.firstOffset);
+  }
+
   /** The record at `offset`, if it is here. It does not affect what readers of the next records share. */
   readOne(offset: number): RecordRun | undefined {
     const block = this.#blocks[this.#find(offset)];
