@@ -91,6 +91,8 @@ export class TopicTable {
   #encodedBytes = 0;
   /** See {@link all}; undefined after a change. */
   #all: readonly CatalogueEntry[] | undefined;
+  /** See {@link partitionsOf}, which each partition of a topic may ask. It is emptied by a change. */
+  readonly #partitions = new Map<string, readonly CatalogueEntry[]>();
 
   get size(): number {
     return this.#topics.size;
@@ -120,11 +122,15 @@ export class TopicTable {
   }
 
   /** The entries of a topic's partitions, in order. It is empty if there is no such topic. */
-  partitionsOf(name: string): CatalogueEntry[] {
+  partitionsOf(name: string): readonly CatalogueEntry[] {
     const length = this.#partitioned.get(name)?.partitionCount;
-    const names =
-      length === undefined ? [name] : Array.from({ length }, (_, at) => partitionName(name, at));
-    return names.flatMap((one) => this.#topics.get(one) ?? []);
+    const entriesOf = (names: string[]) => names.flatMap((one) => this.#topics.get(one) ?? []);
+    if (length === undefined) return entriesOf([name]);
+    const entries =
+      this.#partitions.get(name) ??
+      entriesOf(Array.from({ length }, (_, at) => partitionName(name, at)));
+    this.#partitions.set(name, entries);
+    return entries;
   }
 
   /** The number of topics, where a partitioned topic counts once. */
@@ -267,6 +273,7 @@ export class TopicTable {
 
   #count(entry: CatalogueEntry, change: 1 | -1): void {
     this.#all = undefined;
+    this.#partitions.clear();
     const { id, name, replicationFactor: factor } = entry;
     if (!isServerTopic(name))
       this.#factorCounts.set(factor, (this.#factorCounts.get(factor) ?? 0) + change);
