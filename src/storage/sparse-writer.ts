@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import { KIB, toOffset } from "../base/units.ts";
 import { BatchBuilder } from "./batches/batch-builder.ts";
 import {
@@ -38,13 +40,6 @@ export interface Selection {
 /** Shared by all calls, which are synchronous. */
 const envelope = newEnvelope();
 
-/** {@link envelope} must be that of the frame. */
-function isForeignRecord({ bytes, firstOffset }: FrameBatch, { isForeign }: Selection): boolean {
-  return (
-    envelope.isRecord && isForeign?.(bytes, envelope.bodyAt, bytes.length, firstOffset) === true
-  );
-}
-
 /** Writes a segment that replaces others. It joins removed records, and compresses if the segment takes batch frames. */
 export class SparseWriter {
   readonly #segment: Segment;
@@ -78,14 +73,9 @@ export class SparseWriter {
   }
 
   async #addAll(stored: StoredRuns, selection: Selection): Promise<void> {
-    for (const frame of eachFrame(stored)) {
-      const { bytes, count, firstOffset } = frame;
-      const end = Math.min(firstOffset + count, selection.end);
-      if (end <= this.nextOffset) continue;
-      const batch = frame.isBatch ? batchFrameOf(bytes, firstOffset) : undefined;
-      if (batch === undefined) this.#addOrdinary(frame, end, selection);
-      else await this.#addBatch(batch, bytes, { ...selection, end });
-      this.nextOffset = end;
+    for (let at = 0; at < stored.ends.length; at += 1) {
+      const adding = this.#addFrame(stored, at, selection);
+      if (adding !== undefined) await adding;
       if (this.#stepBytes >= this.#stepBytesMax) await this.#endStep(selection.pace);
     }
   }
@@ -93,35 +83,53 @@ export class SparseWriter {
   /** A compressed batch that loses nothing is copied. */
   async #addBatch(frame: BatchFrame, bytes: Uint8Array, selection: Selection): Promise<void> {
     const { batch, endOffset, firstOffset } = frame;
-    const { end } = selection;
+    const { end, isForeign } = selection;
     const removed = new Set<number>();
     for (let offset = this.nextOffset; offset < end; offset += 1)
       if (selection.isRemoved(offset)) removed.add(offset);
     const expand = () => expandBatch(decodeBatchFrame(frame), this.nextOffset, end);
-    const tested = selection.isForeign && expand();
+    const tested = isForeign && expand();
     for (const one of tested ? eachFrame(tested) : []) {
       readHead(one.bytes, HEADER_BYTES, one.bytes.length, envelope);
-      if (isForeignRecord(one, selection)) removed.add(one.firstOffset);
+      const { bodyAt, isRecord } = envelope;
+      if (isRecord && isForeign?.(one.bytes, bodyAt, one.bytes.length, one.firstOffset))
+        removed.add(one.firstOffset);
     }
     const isWhole = firstOffset === this.nextOffset && endOffset === end && removed.size === 0;
     if (isWhole && batch.codec !== UNCOMPRESSED && this.#builder !== undefined) {
       this.#stepBytes += bytes.length + (tested?.bytes.length ?? 0);
-      return this.#keep(singleFrame(withoutPadding(bytes, firstOffset), firstOffset));
+      this.#keep(singleFrame(withoutPadding(bytes, firstOffset), firstOffset));
+    } else {
+      const isRemoved = (offset: number) => removed.has(offset);
+      await this.#addAll(tested ?? expand(), { ...selection, isRemoved, isForeign: undefined });
     }
-    const isRemoved = (offset: number) => removed.has(offset);
-    await this.#addAll(tested ?? expand(), { ...selection, isRemoved, isForeign: undefined });
+    this.nextOffset = end;
   }
 
-  #addOrdinary(frame: FrameBatch, end: number, selection: Selection): void {
-    this.#stepBytes += frame.bytes.length;
-    readHead(frame.bytes, HEADER_BYTES, frame.bytes.length, envelope);
-    const { appendTimeUs, isLastOfEntry: lastOfEntry, isRecord, raftIndex } = envelope;
-    if (isRecord && !selection.isRemoved(frame.firstOffset) && !isForeignRecord(frame, selection)) {
-      this.#keep(frame);
-      return;
+  /** Hot: after a split, each relative leaves out most frames, so those get no views. @returns a promise only for a batch */
+  #addFrame({ bytes, ends, offsets }: StoredRuns, at: number, selection: Selection) {
+    const end = Math.min(offsets[at + 1]!, selection.end);
+    if (end <= this.nextOffset) return undefined;
+    const start = at === 0 ? 0 : ends[at - 1]!;
+    const frameEnd = ends[at]!;
+    const offset = offsets[at]!;
+    readHead(bytes, start + HEADER_BYTES, frameEnd, envelope);
+    if (envelope.isBatch) {
+      const frame = bytes.subarray(start, frameEnd);
+      const batch = batchFrameOf(frame, offset);
+      if (batch !== undefined) return this.#addBatch(batch, frame, { ...selection, end });
     }
-    const offset = this.#run?.offset ?? toOffset(this.nextOffset);
-    this.#run = { offset, count: end - offset, raftIndex, appendTimeUs, lastOfEntry };
+    const { isForeign, isRemoved } = selection;
+    const { appendTimeUs, bodyAt, isLastOfEntry: lastOfEntry, isRecord, raftIndex } = envelope;
+    if (isRecord && !isRemoved(offset) && isForeign?.(bytes, bodyAt, frameEnd, offset) !== true) {
+      this.#keep(singleFrame(bytes.subarray(start, frameEnd), offset));
+    } else {
+      const from = this.#run?.offset ?? toOffset(this.nextOffset);
+      this.#run = { offset: from, count: end - from, raftIndex, appendTimeUs, lastOfEntry };
+    }
+    this.#stepBytes += frameEnd - start;
+    this.nextOffset = end;
+    return undefined;
   }
 
   #keep(frame: FrameBatch): void {
