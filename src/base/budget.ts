@@ -35,6 +35,9 @@ const RESERVE_WEIGHT = 2;
 /** The weight of an owner that may fill a budget. */
 const UNLIMITED = Number.POSITIVE_INFINITY;
 
+/** A budget with at most so many accounts keeps the empty ones. Otherwise most calls would create and delete several. */
+const KEPT_ACCOUNTS_MAX = 32;
+
 /**
  * An amount of memory that several owners share (ADR 40). `budget-table.ts` declares the budgets of a server.
  *
@@ -52,14 +55,17 @@ export class Budget {
   readonly #children: Budget[] = [];
   readonly reserveBytes: number;
   #reservedBytes = 0;
-  /** The owners that hold memory. */
+  /** The owners that hold memory, and some that have held it. */
   readonly #accounts = new Map<Owner, Account>();
   /** The owners whose claims wait, in the order of their turns. */
   readonly #queue = new Map<Owner, Set<Claim>>();
+  /** The claims that wait in any budget with the same root. Nearly always there is none, and a release visits no queue. */
+  readonly #family: { claimCount: number };
 
   constructor(bytesMax: number, backing?: Backing) {
     this.#bytesMax = bytesMax;
     this.#parent = backing?.parent;
+    this.#family = backing === undefined ? { claimCount: 0 } : backing.parent.#family;
     this.#borrower = backing?.borrower ?? { owner: "children" };
     this.reserveBytes = backing?.reserveBytes ?? bytesMax;
     if (backing !== undefined) backing.parent.#children.push(this);
@@ -112,7 +118,7 @@ export class Budget {
   fits(owner: Owner, bytes: number, weight = UNLIMITED): boolean {
     if (this.#bytes === 0) return true;
     if (bytes > this.availableTo(owner)) return false;
-    return this.#accounts.has(owner) ? bytes <= this.shareLeft(owner, weight) : this.freeBytes > 0;
+    return this.bytesOf(owner) === 0 ? this.freeBytes > 0 : bytes <= this.shareLeft(owner, weight);
   }
 
   /** Counts the bytes if they fit, and no earlier claim of the owner waits. */
@@ -126,8 +132,10 @@ export class Budget {
   enqueue(owner: Owner, claim: Claim): () => void {
     const claims = this.#queue.get(owner) ?? new Set();
     this.#queue.set(owner, claims.add(claim));
+    this.#family.claimCount += 1;
     return () => {
       if (!claims.delete(claim)) return;
+      this.#family.claimCount -= 1;
       if (claims.size === 0) this.#queue.delete(owner);
       this.#grantClaims();
     };
@@ -143,7 +151,8 @@ export class Budget {
     }
     account.bytes += bytes;
     this.#bytes += bytes;
-    if (account.bytes === 0) this.#accounts.delete(owner);
+    if (account.bytes === 0 && this.#accounts.size > KEPT_ACCOUNTS_MAX)
+      this.#accounts.delete(owner);
     this.#parent?.add(this.#borrower.owner, bytes - this.#useReserve(account, bytes));
     if (bytes < 0) this.#grantClaims();
   }
@@ -170,12 +179,14 @@ export class Budget {
 
   /** An owner that gets memory moves to the end of the queue, where the loop reaches it again. */
   #grantClaims(): void {
+    if (this.#family.claimCount === 0) return;
     for (const child of this.#children) child.#grantClaims();
     if (this.#queue.size === 0) return;
     for (const [owner, claims] of this.#queue) {
       const [next] = claims;
       if (next === undefined || !this.fits(owner, next.bytes, next.weight)) continue;
       claims.delete(next);
+      this.#family.claimCount -= 1;
       this.#queue.delete(owner);
       if (claims.size > 0) this.#queue.set(owner, claims);
       this.add(owner, next.bytes);

@@ -491,9 +491,11 @@ export class RequestContext implements Abortable, Deadlined {
     const share = this.responseShare;
     if (share === undefined) return await read();
     if (!share.tryTake(bytes)) await this.#take(share, bytes);
+    this.#readCount += 1;
     try {
-      return await this.keepingShare(read);
+      return await read();
     } finally {
+      this.#endRead();
       share.giveBack();
     }
   }

@@ -1,5 +1,6 @@
-import { abortableOf } from "../../base/abortable.ts";
+import { onAbort } from "../../base/abortable.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
+import { type Indexed, IndexedSet } from "../../base/indexed-set.ts";
 import { MIB } from "../../base/units.ts";
 import { waitFor } from "../../base/wait.ts";
 import { ACCESS_RULES, isAppend } from "../access/rules.ts";
@@ -56,6 +57,8 @@ export class Admission {
   readonly #unadmitted: UnadmittedRequests;
   readonly #unadmittedBodies: BodyAccounts;
   readonly #queued: BodyAccounts;
+  /** The calls whose shares for responses a drain closes. */
+  readonly #sharing = new IndexedSet<Indexed & { readonly context: RequestContext }>();
   #idle: PromiseWithResolvers<void> | undefined;
 
   /** @param hook called for every call before its body is read. What it throws refuses the call */
@@ -65,6 +68,9 @@ export class Admission {
     this.memory = memory;
     this.#server = server;
     this.#hook = hook;
+    onAbort(server.draining, () => {
+      for (const { context } of this.#sharing) context.closeShare();
+    });
     this.pacer = new Pacer(clock, LARGE_MESSAGE_BYTES);
     this.decompression = new Pacer(clock, TURN_DECOMPRESSED_BYTES);
     this.#singleResponses = new SingleResponses(memory.single_responses, limits, clock);
@@ -294,12 +300,17 @@ export class Admission {
       context.channel.reset();
     };
     const share = user?.shareOf(responses, evict) ?? responses.open(evict);
-    const close = () => context.closeShare();
+    const sharing = { context, index: -1 };
+    const close = () => {
+      this.#sharing.delete(sharing);
+      context.closeShare();
+    };
     context.share = share;
+    this.#sharing.add(sharing);
     context.whenOver(close);
     // A call that waits for memory must notice that it has to end.
-    context.whenOver(context.whenAborted(close));
-    context.whenOver(abortableOf(this.#server.draining).whenAborted(close));
+    context.whenAborted(close);
+    if (this.#server.draining.aborted) close();
     return share;
   }
 

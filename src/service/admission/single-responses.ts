@@ -28,14 +28,12 @@ export class SingleResponses {
   open({ access: { caller }, channel, origin }: RequestContext, evict: () => void): ResponseShare {
     // While access is open, and for forwarded calls, only the connection tells callers apart.
     const holder = caller === undefined || caller.kind === "anonymous" ? origin.connection : caller;
-    const own =
-      this.#own.get(holder) ??
-      new ResponseBudget(
-        new Budget(CALLER_PART * this.#all.bytesMax),
-        this.#limits.stuckMs,
-        this.#clock,
-      );
-    this.#own.set(holder, own);
+    let own = this.#own.get(holder);
+    if (own === undefined) {
+      const budget = new Budget(CALLER_PART * this.#all.bytesMax);
+      own = new ResponseBudget(budget, this.#limits.stuckMs, this.#clock);
+      this.#own.set(holder, own);
+    }
     const ofAll = this.#all.open(evict);
     const share = own.open(evict, ofAll);
     for (const one of [share, ofAll]) one.isProgressing = progressOf(channel);
