@@ -371,11 +371,19 @@ export function checkRequest(desc: DescMessage, request: object, path = ""): voi
   for (const check of plan) check(request as Fields, path);
 }
 
-/** Decodes a request and checks it. @throws MESSAGE_INVALID, and as {@link checkRequest} */
-export function readRequest<D extends DescMessage>(desc: D, body: Uint8Array): MessageShape<D> {
+/**
+ * Decodes a request and checks it.
+ * @param scan replaces the library's decoder
+ * @throws MESSAGE_INVALID, and as {@link checkRequest}
+ */
+export function readRequest<D extends DescMessage>(
+  desc: D,
+  body: Uint8Array,
+  scan?: (body: Uint8Array) => MessageShape<D>,
+): MessageShape<D> {
   const valuesMax = valuesMaxOf(desc);
   if (hasTooManyFields(desc, body, valuesMax)) throw tooManyValues(valuesMax);
-  const request = decodeRequest(desc, body);
+  const request = scan?.(body) ?? decodeRequest(desc, body);
   checkRequest(desc, request);
   return request;
 }
@@ -474,7 +482,7 @@ function checkOf(field: DescField): ValueCheck | undefined {
     if (items.length > max) {
       throw fieldError(path, `expected at most ${max} items, got ${items.length}`);
     }
-    for (const [index, item] of items.entries()) check?.(item, `${path}[${index}]`);
+    for (let at = 0; at < items.length; at += 1) check?.(items[at], `${path}[${at}]`);
   };
 }
 

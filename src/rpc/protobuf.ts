@@ -1,6 +1,7 @@
 import { type DescMessage, fromBinary, type MessageShape } from "@bufbuild/protobuf";
 import { EMPTY_BYTES, writeVarint } from "../base/bytes.ts";
 import type { ProglogError } from "../base/errors.ts";
+import { COPIED_BYTES_MAX, partOf } from "../platform/copy-bytes.ts";
 import { unreadableError } from "./fields.ts";
 
 const VARINT = 0;
@@ -21,6 +22,9 @@ const HIGH_OF_SAFE_MAX = 2 ** 21;
 export const GROUP_DEPTH_MAX = 100;
 
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+
+/** The last text that was ASCII, and whose length took one byte. Most requests name the same topic as the previous one. */
+let lastText = "";
 
 /**
  * Reads a protobuf message field by field without making objects. Accepts and refuses the same bytes as
@@ -109,13 +113,35 @@ export class WireReader {
     return found;
   }
 
+  /** As {@link readBytes}, but of a small message a copy, which costs less: see `partOf`. */
+  readPart(): Uint8Array {
+    if (this.bytes.length > COPIED_BYTES_MAX) return this.readBytes();
+    const end = this.enterSized();
+    const found = partOf(this.bytes, this.at, end);
+    this.at = end;
+    return found;
+  }
+
   readText(): string {
-    const text = this.readBytes();
+    if (this.#skipLastText()) return lastText;
+    const bytes = this.readBytes();
     try {
-      return decoder.decode(text);
+      const text = decoder.decode(bytes);
+      if (text.length === bytes.length && text.length < 128) lastText = text;
+      return text;
     } catch (thrown) {
       throw malformed(thrown instanceof Error ? thrown.message : String(thrown));
     }
+  }
+
+  #skipLastText(): boolean {
+    const { bytes, at } = this;
+    const { length } = lastText;
+    if (bytes[at] !== length) return false;
+    for (let place = 0; place < length; place += 1)
+      if (bytes[at + 1 + place] !== lastText.charCodeAt(place)) return false;
+    this.at = at + 1 + length;
+    return true;
   }
 
   /** Goes past the field whose tag was read. @param depth of groups that there may be inside it */

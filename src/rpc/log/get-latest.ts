@@ -9,14 +9,16 @@ import {
   GetLatestRequestSchema,
   GetLatestResponseSchema,
 } from "../../gen/proglog/v1/log_service_pb.ts";
+import { OBJECT_BYTES } from "../../service/limits.ts";
 import type { LatestRequest } from "../../service/log/latest.ts";
 import { GET_LATEST, type WholeLatestResult } from "../../service/log/whole/latest.ts";
 import { encodedOf } from "../calls/envelope.ts";
 import { readRequest } from "../check-request.ts";
-import { toConsistency, toOffsetValue, toTopicRequest } from "../fields.ts";
+import { toConsistency, toOffsetValue } from "../fields.ts";
 import { limitForJson } from "../message-method.ts";
 import type { Encoded, UnaryMethod } from "../method.ts";
 import { recordsAt } from "../record-count.ts";
+import { scanLatestRequest } from "./latest-request.ts";
 import { encodeConsumed, encodeLatestResponse, sizesFor } from "./responses.ts";
 
 /** LogService.GetLatest. */
@@ -24,10 +26,11 @@ export const GET_LATEST_METHOD: UnaryMethod<LatestRequest, WholeLatestResult> = 
   kind: "unary",
   operation: GET_LATEST,
   decode(body, call) {
-    const message = readRequest(GetLatestRequestSchema, body);
+    const message = readRequest(GetLatestRequestSchema, body, scanLatestRequest);
     const { keys, readOffset, maxBytes: bytesMax } = message;
     return {
-      ...toTopicRequest(message),
+      topic: message.topic,
+      topicId: Number(message.topicId),
       keys,
       bytesMax,
       onePartition: message.onePartition,
@@ -36,6 +39,8 @@ export const GET_LATEST_METHOD: UnaryMethod<LatestRequest, WholeLatestResult> = 
       readOffset: readOffset === undefined ? undefined : toOffsetValue(readOffset),
     };
   },
+  // The call itself is counted with enough for one key.
+  decodedBytes: ({ keys }) => (keys.length > 1 ? keys.length * OBJECT_BYTES : 0),
   encode: (result) =>
     result.whole ? encodeWhole(result.whole, result.topicId) : encodeLatestResponse(result),
   toForward: (body, { bytesMax }, call) => limitForJson(body, bytesMax, call),

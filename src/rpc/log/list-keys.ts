@@ -1,23 +1,31 @@
-import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
-import { concat } from "../../base/bytes.ts";
-import { LIST_KEYS_RESPONSE_RECORDS_NUMBER } from "../../gen/fields.ts";
+import { ByteWriter, varintSize } from "../../base/bytes.ts";
+import {
+  LIST_KEYS_RESPONSE_BEFORE_OFFSETS_TAG,
+  LIST_KEYS_RESPONSE_CLEAN_OFFSET_TAG,
+  LIST_KEYS_RESPONSE_CURSOR_TAG,
+  LIST_KEYS_RESPONSE_KEEPS_HISTORY_TAG,
+  LIST_KEYS_RESPONSE_NEXT_PAGE_TOKEN_TAG,
+  LIST_KEYS_RESPONSE_PARTITION_TAG,
+  LIST_KEYS_RESPONSE_READ_OFFSET_TAG,
+  LIST_KEYS_RESPONSE_RECORDS_NUMBER,
+  LIST_KEYS_RESPONSE_TOPIC_ID_TAG,
+} from "../../gen/fields.ts";
 import {
   KeyOrder,
   ListKeysRequestSchema,
-  ListKeysResponseSchema,
   type ListKeysRequest as Message,
 } from "../../gen/proglog/v1/log_service_pb.ts";
 import type { ListKeysRequest, ListKeysResult, ListPosition } from "../../service/log/list-keys.ts";
 import type { KeyBounds } from "../../service/log/ordered-page.ts";
+import type { MeasuredRun } from "../../service/log/slices.ts";
 import { LIST_ALL_KEYS, type WholeListResult } from "../../service/log/whole/list-keys.ts";
 import { fieldError } from "../../service/request-errors.ts";
-import { encodedOf } from "../calls/envelope.ts";
 import { checkKnownFields, readRequest } from "../check-request.ts";
 import { toConsistency, toKeySelector } from "../fields.ts";
 import { cursorOfList, readListToken, writeListToken } from "../messages/list-token.ts";
 import type { Encoded, UnaryMethod } from "../method.ts";
 import { recordsAt } from "../record-count.ts";
-import { encodeConsumed, sizesFor } from "./responses.ts";
+import { encodeWithRecords, sizesFor } from "./responses.ts";
 
 /** LogService.ListKeys. */
 export const LIST_KEYS_METHOD: UnaryMethod<ListKeysRequest, ListKeysResult | WholeListResult> = {
@@ -62,35 +70,62 @@ function encodeOne(result: ListKeysResult, request: ListKeysRequest): Encoded {
   const cleanOffset = request.place?.partitions[0]?.cleanOffset ?? result.cleanOffset;
   const partitions = [{ readOffset, cleanOffset, before, timeUs: 0 }];
   const place = { topicId, partitions, part, after };
-  return encodePage(slice.runs.map(encodeConsumed), {
-    readOffset: BigInt(readOffset),
-    topicId: BigInt(topicId),
+  return encodePage(slice.runs, {
+    readOffset,
+    topicId,
     nextPageToken: before === 0 ? "" : writeListToken(request, place),
-    cleanOffset: BigInt(result.cleanOffset),
+    cleanOffset: result.cleanOffset,
     // Without the clean offset of the first page, a read would not notice that listed keys are trimmed.
     cursor: cleanOffset === 0 ? "" : cursorOfList(place),
     keepsHistory: request.isForDeletion ? result.keepsHistory : undefined,
-    beforeOffsets: request.isForDeletion ? [] : slice.befores.map(BigInt),
+    beforeOffsets: request.isForDeletion ? undefined : slice.befores,
     partition,
   });
 }
 
 function encodeWhole(result: WholeListResult, request: ListKeysRequest): Encoded {
   const { records, topicId, place, hasMore } = result;
-  return encodePage(records.map(encodeConsumed), {
-    topicId: BigInt(topicId),
+  return encodePage(records, {
+    topicId,
     nextPageToken: hasMore ? writeListToken(request, place) : "",
     cursor: cursorOfList(place),
   });
 }
 
+/** The fields of a `ListKeysResponse` other than its records. */
+interface PageFields {
+  readonly readOffset?: number;
+  readonly topicId: number;
+  readonly nextPageToken: string;
+  readonly keepsHistory?: boolean | undefined;
+  readonly beforeOffsets?: readonly number[] | undefined;
+  readonly cursor: string;
+  readonly cleanOffset?: number;
+  readonly partition?: number | undefined;
+}
+
+/** Shared by all calls, which are synchronous. */
+const rest = new ByteWriter();
+
 /** `ListKeysResponse.records` has the same tag as `ConsumeResponse.records`. */
-function encodePage(
-  records: readonly Uint8Array[],
-  rest: MessageInitShape<typeof ListKeysResponseSchema>,
-): Encoded {
-  const fields = toBinary(ListKeysResponseSchema, create(ListKeysResponseSchema, rest));
-  return encodedOf(concat([...records, fields]));
+function encodePage(records: readonly MeasuredRun[], fields: PageFields): Encoded {
+  const { readOffset, topicId, nextPageToken, keepsHistory, beforeOffsets = [] } = fields;
+  const { cursor, cleanOffset, partition } = fields;
+  rest.reset();
+  if (readOffset) rest.u8(LIST_KEYS_RESPONSE_READ_OFFSET_TAG).varint(readOffset);
+  if (topicId) rest.u8(LIST_KEYS_RESPONSE_TOPIC_ID_TAG).varint(topicId);
+  if (nextPageToken) rest.u8(LIST_KEYS_RESPONSE_NEXT_PAGE_TOKEN_TAG).text(nextPageToken);
+  if (keepsHistory !== undefined)
+    rest.u8(LIST_KEYS_RESPONSE_KEEPS_HISTORY_TAG).varint(Number(keepsHistory));
+  if (beforeOffsets.length > 0) {
+    const byteLength = beforeOffsets.reduce((sum, offset) => sum + varintSize(offset), 0);
+    rest.u8(LIST_KEYS_RESPONSE_BEFORE_OFFSETS_TAG).varint(byteLength);
+    for (const offset of beforeOffsets) rest.varint(offset);
+  }
+  if (cursor) rest.u8(LIST_KEYS_RESPONSE_CURSOR_TAG).text(cursor);
+  if (cleanOffset) rest.u8(LIST_KEYS_RESPONSE_CLEAN_OFFSET_TAG).varint(cleanOffset);
+  if (partition !== undefined) rest.u8(LIST_KEYS_RESPONSE_PARTITION_TAG).varint(partition);
+  return encodeWithRecords(records, rest.bytes);
 }
 
 /** Undefined unless the list is in the order of the keys. @throws FIELD_INVALID */

@@ -1,7 +1,7 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 
 import { BufferPool } from "../../base/buffer-pool.ts";
-import { ByteWriter, readU32, varintSize, viewOf, writeVarint } from "../../base/bytes.ts";
+import { ByteWriter, varintSize, writeVarint } from "../../base/bytes.ts";
 import { MIB } from "../../base/units.ts";
 import {
   CONSUME_RESPONSE_AT_END_NUMBER,
@@ -197,7 +197,7 @@ export interface ResponseExtras {
 /** A ConsumeResponse, or a ConsumeStreamResponse: one buffer, envelope included. */
 export function encodeConsumeResponse(slice: RecordSlice, extras: ResponseExtras): Encoded {
   const own = ownRunOf(slice);
-  const size = own ? 0 : ENVELOPE_HEADER_BYTES + roomFor(slice) + restBytesOf(slice);
+  const size = own ? 0 : ENVELOPE_HEADER_BYTES + roomFor(slice.runs) + restBytesOf(slice);
   const pooled = slice.runs[0]?.partition === undefined ? undefined : MERGED_BUFFERS.take(size);
   const bytes = own?.run.bytes ?? pooled?.bytes ?? new Uint8Array(size);
   let at = ENVELOPE_HEADER_BYTES;
@@ -221,28 +221,41 @@ export function encodeConsumeResponse(slice: RecordSlice, extras: ResponseExtras
 /** `LatestRecord.record` has the same tag as `ConsumeResponse.records`, which {@link writeConsumed} writes. */
 export function encodeLatestResponse(result: LatestResult): Encoded {
   const { partition, readOffset, slices, topicId } = result;
-  // For JSON, the slices have only an estimate of their size.
-  const records = slices.map(
-    ({ runs: [first] }) => first && { run: first.run, measure: measureConsumed(first.run, 0) },
-  );
-  let [start, room] = [0, 0];
+  let end = writeVarintField(scratch, 0, GET_LATEST_RESPONSE_READ_OFFSET_TAG, readOffset);
+  end = writeVarintField(scratch, end, GET_LATEST_RESPONSE_TOPIC_ID_TAG, topicId);
+  end = writePartition(scratch, end, GET_LATEST_RESPONSE_PARTITION_TAG, partition);
+  const records = slices.map(({ runs }) => runs[0] && measuredAlone(runs[0].run));
+  let byteLength = end;
   for (const record of records) {
     const size = record?.measure.byteLength ?? 0;
-    start += 1 + varintSize(size);
-    room = Math.max(room, start + (record === undefined ? 0 : bufferBytesFor(record)));
-    start += size;
+    byteLength += 1 + varintSize(size) + size;
   }
-  const bytes = new Uint8Array(room + REST_BYTES_MAX);
-  let at = 0;
+  const bytes = new Uint8Array(ENVELOPE_HEADER_BYTES + byteLength);
+  writeHeader(bytes, 0, 0, byteLength);
+  let at = ENVELOPE_HEADER_BYTES;
   for (const record of records) {
     bytes[at] = GET_LATEST_RESPONSE_RESULTS_TAG;
     at = writeVarint(bytes, at + 1, record?.measure.byteLength ?? 0);
     if (record !== undefined) at = writeConsumed(bytes, at, record);
   }
-  at = writeVarintField(bytes, at, GET_LATEST_RESPONSE_READ_OFFSET_TAG, readOffset);
-  at = writeVarintField(bytes, at, GET_LATEST_RESPONSE_TOPIC_ID_TAG, topicId);
-  at = writePartition(bytes, at, GET_LATEST_RESPONSE_PARTITION_TAG, partition);
-  return encodedOf(partOf(bytes, 0, at));
+  copyBytes(scratch, 0, end, bytes, at);
+  return new EnvelopedBytes(bytes);
+}
+
+/** A message that has these records with the tag of `ConsumeResponse.records`, and then the fields `rest`. */
+export function encodeWithRecords(runs: readonly MeasuredRun[], rest: Uint8Array): Encoded {
+  const room = new Uint8Array(ENVELOPE_HEADER_BYTES + roomFor(runs) + rest.length);
+  let at = ENVELOPE_HEADER_BYTES;
+  for (const run of runs) at = writeConsumed(room, at, run);
+  room.set(rest, at);
+  at += rest.length;
+  writeHeader(room, 0, 0, at - ENVELOPE_HEADER_BYTES);
+  return new EnvelopedBytes(partOf(room, 0, at));
+}
+
+/** The first record of a run, with its exact size: that of a slice for JSON is an estimate. It needs no more room than that. */
+function measuredAlone(run: RecordRun): MeasuredRun {
+  return { run, measure: measureConsumed(run, 0) };
 }
 
 /** For the responses that merge partitions, which cannot be made in the buffer of one read. */
@@ -260,7 +273,7 @@ function ownRunOf(slice: RecordSlice): MeasuredRun | undefined {
 }
 
 /** Bytes in which the runs can be written one after the other. */
-function roomFor({ runs }: RecordSlice): number {
+function roomFor(runs: readonly MeasuredRun[]): number {
   let start = 0;
   let room = 0;
   for (const run of runs) {
@@ -386,10 +399,9 @@ export function measureConsumed(
   for (; count < countMax; count += 1) {
     const offset = offsets[count]!;
     for (; offset >= offsetLimit; offsetLimit *= 128) offsetSize += 1;
-    const time = appendTimesUs[count]!;
-    if (time !== timeUs) {
-      timeUs = time;
-      timeBytes = time === 0 ? 0 : 1 + varintSize(time);
+    if (appendTimesUs[count] !== timeUs) {
+      timeUs = appendTimesUs[count]!;
+      timeBytes = timeUs === 0 ? 0 : 1 + varintSize(timeUs);
     }
     const start = starts[count]!;
     const length = ends[count]! - start;
@@ -450,7 +462,6 @@ function moveBodies(
 ): number {
   const { starts, ends, offsets, appendTimesUs } = run;
   const { count } = measure;
-  const time = new TimeField(target);
   const partitionBytes = partition === undefined ? 0 : 1 + varintSize(partition);
   let offsetSize = 1;
   let offsetLimit = 128;
@@ -467,7 +478,7 @@ function moveBodies(
     const size = offsetBytes + time.size + 1 + varintSize(length) + length + partitionBytes;
     at = writeVarint(target, at + 1, size);
     at = writeVarintField(target, at, CONSUMED_RECORD_OFFSET_TAG, offset);
-    at = time.write(at);
+    at = time.write(target, at);
     target[at] = CONSUMED_RECORD_RECORD_TAG;
     at = writeVarint(target, at + 1, length);
     target.copyWithin(at, bodyStart + shift, bodyStart + shift + length);
@@ -482,40 +493,37 @@ function moveBodies(
 class TimeField {
   valueUs = 0;
   size = 0;
-  readonly #target: Uint8Array;
-  readonly #targetView: DataView;
   readonly #bytes = new Uint8Array(TIME_BYTES);
-  #first = 0;
-  #second = 0;
-
-  constructor(target: Uint8Array) {
-    this.#target = target;
-    this.#targetView = viewOf(target);
-  }
 
   set(valueUs: number): void {
     this.valueUs = valueUs;
     this.size = writeVarintField(this.#bytes, 0, CONSUMED_RECORD_APPEND_TIME_UNIX_US_TAG, valueUs);
-    this.#first = readU32(this.#bytes, 0);
-    this.#second = readU32(this.#bytes, 4);
   }
 
   /** @returns the place after it */
-  write(at: number): number {
+  write(target: Uint8Array, at: number): number {
     const { size } = this;
+    const bytes = this.#bytes;
     if (size !== TIME_BYTES) {
-      for (let place = 0; place < size; place += 1) {
-        this.#target[at + place] = this.#bytes[place]!;
-      }
+      for (let place = 0; place < size; place += 1) target[at + place] = bytes[place]!;
       return at + size;
     }
-    // As all times since 1987: two words and a byte.
-    this.#targetView.setUint32(at, this.#first, true);
-    this.#targetView.setUint32(at + 4, this.#second, true);
-    this.#target[at + 8] = this.#bytes[8]!;
+    // As all times since 1987. A DataView would cost a small response more than all of its records.
+    target[at] = bytes[0]!;
+    target[at + 1] = bytes[1]!;
+    target[at + 2] = bytes[2]!;
+    target[at + 3] = bytes[3]!;
+    target[at + 4] = bytes[4]!;
+    target[at + 5] = bytes[5]!;
+    target[at + 6] = bytes[6]!;
+    target[at + 7] = bytes[7]!;
+    target[at + 8] = bytes[8]!;
     return at + size;
   }
 }
+
+/** Shared by all calls, which are synchronous. */
+const time = new TimeField();
 
 /**
  * How records are measured in the encoding of a response, and what all of one response may take by that measure, unless

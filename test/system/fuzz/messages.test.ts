@@ -6,7 +6,9 @@ import { test } from "node:test";
 import { create, type DescMessage, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { bytesEqual, concat } from "../../../src/base/bytes.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
-import { RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
+import { GetLatestRequestSchema } from "../../../src/gen/proglog/v1/log_service_pb.ts";
+import { type ReadConsistency, RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
+import { scanLatestRequest } from "../../../src/rpc/log/latest-request.ts";
 import { ProduceScanner, type ScannedBatch } from "../../../src/rpc/log/produce-request.ts";
 import { REQUEST_LIMITS } from "../../../src/service/limits.ts";
 import { findRecordFault } from "../../../src/topics/records/record.ts";
@@ -92,6 +94,37 @@ test("a damaged ProduceRequest means to the scanner what it means to protobuf-es
       if (found !== undefined) validCount += 1;
     }),
     runs(3_000),
+  );
+  assert.ok(validCount > 100, `only ${validCount} are valid`);
+});
+
+test("a damaged GetLatestRequest means to the scanner what it means to protobuf-es", () => {
+  const fields = {
+    topic: fc.constantFrom("", "orders", "order", "ordérs", "o".repeat(200)),
+    keys: fc.array(fc.uint8Array({ maxLength: 100 }), { maxLength: 5 }),
+    readOffset: fc.bigInt(0n, 2n ** 64n - 1n),
+    consistency: fc.integer() as fc.Arbitrary<ReadConsistency>,
+    topicId: fc.bigInt(0n, 2n ** 64n - 1n),
+    maxBytes: fc.integer(),
+    onePartition: fc.boolean(),
+  };
+  assert.deepEqual(
+    Object.keys(fields).sort(),
+    GetLatestRequestSchema.fields.map(({ localName }) => localName).sort(),
+  );
+  const requests = fc
+    .record(fields, { requiredKeys: [] })
+    .map((init) => toBinary(GetLatestRequestSchema, create(GetLatestRequestSchema, init)));
+  let validCount = 0;
+  fc.assert(
+    fc.property(damaged(requests), fc.nat(255), (message, byte) => {
+      const wanted = decode(GetLatestRequestSchema, message) as { $unknown?: unknown } | undefined;
+      delete wanted?.$unknown;
+      const found = tryTo(() => scanLatestRequest(surrounded(message, byte)));
+      assert.deepEqual(found, wanted && { ...wanted });
+      if (found !== undefined) validCount += 1;
+    }),
+    runs(2_000),
   );
   assert.ok(validCount > 100, `only ${validCount} are valid`);
 });
