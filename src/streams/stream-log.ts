@@ -266,8 +266,13 @@ export class StreamLog {
     options: PageOptions,
     context: RequestContext,
   ): Promise<StreamPage> {
-    const limits = { recordsMax: PAGE_RECORDS_MAX, bytesMax: PAGE_BYTES_MAX, waitMs: 0 };
-    const request = { ...selectionOf(place, offset), ...limits, ...options };
+    const request = {
+      ...selectionOf(place, offset),
+      recordsMax: PAGE_RECORDS_MAX,
+      bytesMax: PAGE_BYTES_MAX,
+      waitMs: 0,
+      ...options,
+    };
     const { slice } = await this.#service.run(READ, request, context, (attempt) =>
       this.#remote.read(attempt, request),
     );
@@ -304,26 +309,25 @@ export class StreamLog {
   }
 
   async #lookUp(
-    { key, ...topic }: StreamPlace & TopicRequest,
+    place: StreamPlace & TopicRequest,
     keys: readonly Uint8Array[],
     readOffset: number | undefined,
     context: RequestContext,
   ) {
     const request = {
-      ...topic,
+      topic: place.topic,
+      topicId: place.topicId ?? 0,
       keys,
       readOffset,
       consistency: undefined,
       bytesMax: 0,
       sizes: SIZES,
     };
-    const { slices, ...position } = await this.#service.run(
-      onStream(LOOK_UP, { ...topic, key }),
-      request,
-      context,
-      (attempt) => this.#remote.readLatest(attempt, request),
+    const found = await this.#service.run(onStream(LOOK_UP, place), request, context, (attempt) =>
+      this.#remote.readLatest(attempt, request),
     );
-    return { ...position, records: slices.map(firstRecordOf) };
+    const { slices, topicId } = found;
+    return { readOffset: found.readOffset, topicId, records: slices.map(firstRecordOf) };
   }
 }
 
@@ -362,7 +366,8 @@ function toPage(
   const key: RecordKey = { start: 0, end: 0, isDeletion: false };
   for (const { run, measure } of runs) {
     for (let at = 0; at < measure.count; at += 1) {
-      const [start, end] = [elementAt(run.starts, at), elementAt(run.ends, at)];
+      const start = elementAt(run.starts, at);
+      const end = elementAt(run.ends, at);
       const isDeletion = findKey(run.bytes, start, end, key) && key.isDeletion;
       const value = isDeletion ? EMPTY_BYTES : valueOfRecord(run.bytes, start, end);
       records.push({ offset: elementAt(run.offsets, at), value });

@@ -66,11 +66,13 @@ export async function readKeyPage(
     });
     const run = (await refine?.(read)) ?? (omitsValues ? withoutValues(read) : read);
     skippedCount += read.count - run.count;
+    const places = hidesStreamRecords ? findStreamRecords(read) : undefined;
+    const hidden = places && new Set(places);
     let count = 0;
     for (; count < run.count && runs.length < keysMax; count += 1) {
       // Responses are encoded from runs with rising offsets.
       let one = singleRun(run, count);
-      if (hidesStreamRecords && findStreamRecords(singleRun(read, count)) !== undefined) {
+      if (hidden?.has(count)) {
         const data = await listedInstead(topic, one);
         if (data === undefined) break;
         skippedCount += 1 - data.count;

@@ -61,8 +61,7 @@ export class LatestSearch {
 
   /** Whether the last record of a key is a closing mark that the caller does not get. */
   #isHidden(key: Uint8Array, run: RecordRun): boolean {
-    if (this.#showsStreamRecords || namesStates(key)) return false;
-    return findStreamRecords(run) !== undefined;
+    return !this.#showsStreamRecords && findStreamRecords(run) !== undefined && !namesStates(key);
   }
 
   #recordsOf(key: Uint8Array): KeyedRecords {
@@ -79,9 +78,14 @@ export class LatestSearch {
     let [byteLength, largestBytes, step] = [0, 1, FIRST_KEYS_AT_ONCE];
     while (slices.length < items.length && byteLength < bytesMax) {
       this.#throwIfAborted();
-      const some = items.slice(slices.length, slices.length + step);
-      const reads = some.map((item, at) => read(item, slices.length + at));
-      const isWaiting = reads.some((one) => one instanceof Promise);
+      const reads: ReturnType<typeof read>[] = [];
+      let isWaiting = false;
+      const end = Math.min(items.length, slices.length + step);
+      for (let at = slices.length; at < end; at += 1) {
+        const one = read(items[at] as Item, at);
+        isWaiting ||= one instanceof Promise;
+        reads.push(one);
+      }
       for (const slice of isWaiting ? await Promise.all(reads) : (reads as RecordSlice[])) {
         if (slice === undefined) return slice;
         byteLength += slice.byteLength;

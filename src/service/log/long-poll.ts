@@ -20,9 +20,9 @@ export async function longPoll(
   offset: number,
   options: LongPollOptions,
 ): Promise<RecordSlice> {
-  const { waitMs, isSearch, readsOnce, ...rest } = options;
+  const { waitMs, isSearch, readsOnce } = options;
   const tail = new ReadCursor(topic, {
-    ...rest,
+    ...options,
     offset,
     firstMs: waitMs,
     silenceMs: waitMs,

@@ -96,19 +96,21 @@ export class KeyHolders {
 }
 
 /** Checks a look-up, unless its caller reads each partition itself. @throws as {@link KeyHolders.find}; WRONG_PARTITION */
-export async function checkLookUp(
+export function checkLookUp(
   node: NodeSource,
   request: TopicRequest,
   keys: readonly Uint8Array[],
   context: RequestContext,
   needsHistory = false,
-): Promise<void> {
+): Promise<void> | undefined {
   const topic = request.onePartition ? undefined : grownByClient(node.view, request.topic);
   const own = topic && node.topicOf(request).partition?.index;
-  if (topic === undefined || own === undefined) return;
+  if (topic === undefined || own === undefined) return undefined;
   // Even an older record of another partition belongs to a history.
   const asked = allPartitions(topic.partitionCount).filter((one) => !needsHistory || one !== own);
-  (await KeyHolders.find(node.view, topic, keys, context, asked)).check(() => [own]);
+  return KeyHolders.find(node.view, topic, keys, context, asked).then((holders) =>
+    holders.check(() => [own]),
+  );
 }
 
 /** As {@link checkLookUp}, for a read that must have all records of its key. Returns undefined for any other. */

@@ -32,13 +32,15 @@ interface Wanted {
 }
 
 /** Waits until the wanted records that are committed by now can be read. @throws TRANSACTION_PENDING */
-export async function requireCommitted(
+export function requireCommitted(
   topic: Partition,
   wanted: Wanted,
   context: RequestContext,
-): Promise<void> {
-  if (!isBlocked(topic)) return;
-  await requireStable(topic, await committedEnd(topic, wanted, context), context, wanted.purpose);
+): Promise<void> | undefined {
+  if (!isBlocked(topic)) return undefined;
+  return committedEnd(topic, wanted, context).then((end) =>
+    requireStable(topic, end, context, wanted.purpose),
+  );
 }
 
 /**
@@ -79,13 +81,15 @@ export async function preferCommitted(
  * committed later, or that another replica has returned already.
  * @throws TRANSACTION_PENDING
  */
-export async function requireDecided(
+export function requireDecided(
   topic: Partition,
   { keys, before }: Wanted & { readonly before: number },
   context: RequestContext,
-): Promise<void> {
-  if (before <= topic.status().nextOffset) return;
-  await requireStable(topic, await endOfKeys(topic, keys, before, () => true, context), context);
+): Promise<void> | undefined {
+  if (before <= topic.status().nextOffset) return undefined;
+  return endOfKeys(topic, keys, before, () => true, context).then((end) =>
+    requireStable(topic, end, context),
+  );
 }
 
 /** Delays the failure of a condition over keys, if a writer that read its keys again now would get the same failure. */

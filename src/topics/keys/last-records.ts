@@ -1,4 +1,5 @@
 import { elementAt, hasReason } from "../../base/errors.ts";
+import { firstNotBefore } from "../../base/search.ts";
 import { NONE } from "../../storage/sorted-runs/selection.ts";
 import type { PartitionReader } from "../reading/reader.ts";
 import type { RecordRun } from "../records/reads.ts";
@@ -24,23 +25,34 @@ export async function readLastRecords(
   const isCertain = listed.map(
     (offset) => !index.unindexed.hasAnyBetween(Math.max(range.from, offset + 1), range.before),
   );
-  const offsets = [...new Set(listed)].filter((offset) => offset !== NONE);
-  const found = new Map<number | undefined, RecordRun>();
+  const offsets = risingOnce(listed);
+  let found = NO_RECORD;
   try {
-    if (offsets.length > 0) {
-      offsets.sort((left, right) => left - right);
-      const { run } = await reader.readScattered(offsets, { bytesMax, waiter: "none" });
-      for (let at = 0; at < run.count; at += 1) found.set(run.offsets[at], singleRun(run, at));
-    }
+    if (offsets.length > 0)
+      found = (await reader.readScattered(offsets, { bytesMax, waiter: "none" })).run;
   } catch (error) {
     if (!hasReason(error, "OFFSET_OUT_OF_RANGE")) throw error;
   }
   return listed.map((offset, at) => {
     if (!isCertain[at]) return undefined;
     if (offset === NONE) return NO_RECORD;
-    const run = found.get(offset);
-    if (run === undefined) return undefined;
-    const [start, end] = [elementAt(run.starts, 0), elementAt(run.ends, 0)];
-    return hasKey(run.bytes, start, end, elementAt(keys, at), false) ? run : undefined;
+    const place = firstNotBefore(0, found.count, (one) => elementAt(found.offsets, one) < offset);
+    if (place === found.count || found.offsets[place] !== offset) return undefined;
+    const start = elementAt(found.starts, place);
+    const end = elementAt(found.ends, place);
+    const isOfKey = hasKey(found.bytes, start, end, elementAt(keys, at), false);
+    return isOfKey ? singleRun(found, place) : undefined;
   });
+}
+
+/** The distinct offsets other than `NONE`, in rising order. */
+function risingOnce(listed: readonly number[]): number[] {
+  const sorted = listed.length > 1 ? new Float64Array(listed).sort() : listed;
+  const offsets: number[] = [];
+  for (let at = 0, last = NONE; at < sorted.length; at += 1) {
+    const offset = elementAt(sorted, at);
+    if (offset !== last && offset !== NONE) offsets.push(offset);
+    last = offset;
+  }
+  return offsets;
 }

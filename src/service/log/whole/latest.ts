@@ -47,10 +47,11 @@ export interface WholeLatestResult extends LatestResult {
 export const GET_LATEST: WholeOperation<LatestRequest, WholeLatestResult> = {
   ...READ_LATEST,
   partitionOf: partitionOfLookUp,
-  async serve(node, request, context, need) {
+  serve(node, request, context, need) {
     checkNoEmptyKey(request.keys);
-    if (request.readOffset === undefined) await checkLookUp(node, request, request.keys, context);
-    return await READ_LATEST.serve(node, request, context, need);
+    const read = () => READ_LATEST.serve(node, request, context, need);
+    if (request.readOffset !== undefined) return read();
+    return checkLookUp(node, request, request.keys, context)?.then(read) ?? read();
   },
   async serveWhole(whole, request) {
     checkNoEmptyKey(request.keys);
