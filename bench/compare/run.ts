@@ -14,20 +14,20 @@ import { checkMachine, select, settingsOf } from "./setup.ts";
 import { countSyncs } from "./syncs.ts";
 import { allSystems, installAll, proglogSystem, type System } from "./systems.ts";
 import { sectionsOf } from "./tables.ts";
-import {
-  measureCatchUp,
-  measureOneServer,
-  measureThreeServers,
-  WARM_UP_CALLS,
-} from "./throughput.ts";
+import { APPEND_ROWS, measureAppends, measureCatchUp, WARM_UP_CALLS } from "./throughput.ts";
+import type { Workload } from "./workloads.ts";
 
 const DEFAULT_SYSTEMS = "proglog,redis,nats,kafka";
 const DEFAULT_PARTS = "one,three,catch-up,idle";
 const LAST_RUN_PATH = "dist/compare.jsonl";
 
-const PARTS = new Map([
-  ["one", measureOneServer],
-  ["three", measureThreeServers],
+const ROWS = new Map(APPEND_ROWS.map((row) => [row.id, row]));
+
+type Part = (comparison: Comparison, rows: readonly Workload[]) => Promise<void>;
+
+const PARTS = new Map<string, Part>([
+  ["one", (comparison, rows) => measureAppends(comparison, 1, rows)],
+  ["three", (comparison, rows) => measureAppends(comparison, 3, rows)],
   ["catch-up", measureCatchUp],
   ["idle", measureIdle],
   ["failover", measureFailover],
@@ -39,11 +39,13 @@ const PARTS = new Map([
 const USAGE = `Usage: npm run bench -- compare [OPTIONS]
 
 Installs the other systems, builds proglog, measures all of them and prints the tables. A run
-without --parts and --quick also replaces ${RESULTS_PATH}.
+without --parts, --rows and --quick also replaces ${RESULTS_PATH}.
 Every run leaves its raw results in ${LAST_RUN_PATH}.
 
   --systems LIST     default ${DEFAULT_SYSTEMS}; also proglog-stream, etcd
   --parts LIST       default ${DEFAULT_PARTS}; also failover, restart, copy, syncs
+  --rows LIST        only these rows of the parts one and three, which are then the default:
+                     ${[...ROWS.keys()].join(", ")}
   --rounds N         turns per system and workload (default 5)
   --seconds N        measured time of a turn, at most 30 (default 1)
   --quick            one short round with little warm-up, to check that everything works
@@ -58,6 +60,7 @@ function parseOptions() {
     options: {
       systems: { type: "string", default: DEFAULT_SYSTEMS },
       parts: { type: "string" },
+      rows: { type: "string" },
       rounds: { type: "string" },
       seconds: { type: "string" },
       quick: { type: "boolean", default: false },
@@ -83,7 +86,9 @@ function systemsOf(options: Options): System[] {
 
 async function measure(options: Options): Promise<void> {
   const settings = settingsOf(options, { rounds: 5, seconds: 1 });
-  const parts = select("part", options.parts ?? DEFAULT_PARTS, PARTS);
+  const partList = options.parts ?? (options.rows === undefined ? DEFAULT_PARTS : "one,three");
+  const parts = select("part", partList, PARTS);
+  const rows = options.rows === undefined ? APPEND_ROWS : select("row", options.rows, ROWS);
   const systems = systemsOf(options);
   const machine = checkMachine();
 
@@ -108,12 +113,12 @@ async function measure(options: Options): Promise<void> {
       measurements: comparison.measurements,
     };
     for (const part of parts) {
-      await part(comparison);
+      await part(comparison, rows);
       writeFileSync(LAST_RUN_PATH, encodeResults(results));
     }
     const sections = Object.values(sectionsOf(results)).filter((section) => section !== "");
     process.stdout.write(`${sections.join("\n\n")}\n`);
-    const isPublished = options.parts === undefined && !options.quick;
+    const isPublished = (options.parts ?? options.rows) === undefined && !options.quick;
     if (comparison.failures.length > 0) {
       const hint = `Nothing was published. To publish the other results, run with --from ${LAST_RUN_PATH}.`;
       throw new Error([...comparison.failures, ...(isPublished ? [hint] : [])].join("\n"));

@@ -10,16 +10,20 @@ const WARM_UP_SECONDS_MAX = { first: 40, later: 4, withoutJit: 0.3 };
 const WARM_UP_TAIL_RATE = 1_000;
 const WARM_UP_SCANS = 3;
 
-export async function measureOneServer(comparison: Comparison): Promise<void> {
-  await comparison.deploy({ serverCount: 1, isSynced: true }, async (deployments) => {
-    await measureInOrder(comparison, deployments, ONE_SERVER.toSpliced(1, 0, TAIL));
-  });
-}
+/** The rows of the parts `one` and `three`, in the order in which they are measured. */
+export const APPEND_ROWS = [...ONE_SERVER.toSpliced(1, 0, TAIL), ...THREE_SERVERS];
 
-export async function measureThreeServers(comparison: Comparison): Promise<void> {
-  await comparison.deploy({ serverCount: 3, isSynced: true }, async (deployments) => {
-    await measureInOrder(comparison, deployments, THREE_SERVERS);
-  });
+/** Measures those of the rows that have this number of servers. */
+export async function measureAppends(
+  comparison: Comparison,
+  serverCount: 1 | 3,
+  rows: readonly Workload[],
+): Promise<void> {
+  const own = rows.filter((row) => THREE_SERVERS.includes(row) === (serverCount === 3));
+  if (own.length === 0) return;
+  await comparison.deploy({ serverCount, isSynced: true }, (deployments) =>
+    measureInOrder(comparison, deployments, own),
+  );
 }
 
 async function measureInOrder(
