@@ -7,6 +7,7 @@ import { gzipSync, zstdCompressSync, zstdDecompressSync } from "node:zlib";
 import { API_VERSIONS, CREATE_TOPICS, FETCH } from "../../src/kafka/gen/messages.ts";
 import { BATCH, ZSTD } from "../../src/storage/batches/kafka-format.ts";
 import { KeptBatch } from "../../src/storage/batches/kept-batch.ts";
+import { AcceptedRecords } from "../../src/topics/replica/accepted-records.ts";
 import { eventually } from "../support/eventually.ts";
 import { readsOf } from "../support/store-reads.ts";
 import {
@@ -236,6 +237,28 @@ test("the checks of a batch's keys do not decompress it again", async (t) => {
   assert.equal(await send(narrow, TOPIC, "mine"), 0);
   assert.notEqual(await send(narrow, TOPIC, "other"), 0);
   assert.ok(readCount >= 3);
+});
+
+test("a replica decodes an applied batch only if the topic has a key index", async (t) => {
+  const { run, send } = await start(t);
+  const { release } = AcceptedRecords.prototype;
+  t.after(() => {
+    AcceptedRecords.prototype.release = release;
+  });
+  let wasDecoded: boolean | undefined;
+  AcceptedRecords.prototype.release = function (this: AcceptedRecords) {
+    // Decoded records of this size have a pooled buffer.
+    for (const part of this.parts) if ("buffer" in part) wasDecoded = part.buffer !== undefined;
+    release.call(this);
+  };
+  const isDecoded = async () => {
+    wasDecoded = undefined;
+    await send(batchOf(recordsAt(0, { value: "v".repeat(1_000) }), WITH_ZSTD));
+    return wasDecoded;
+  };
+  assert.deepEqual([await isDecoded(), await isDecoded()], [false, false]);
+  await run(`topic update ${TOPIC} --key-index on`);
+  await eventually("the index follows the appends", isDecoded);
 });
 
 test("a batch is sent in part after a trim inside it, and if it exceeds the consumer's limit", async (t) => {

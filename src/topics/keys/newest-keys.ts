@@ -1,6 +1,7 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
 import type { RecordSpans } from "../../base/bytes.ts";
+import type { StoredBatch } from "../../storage/batches/stored-batch.ts";
 import type { KeyBuffer } from "./key-buffer.ts";
 import type { Evictable, KeyMemory } from "./memory.ts";
 
@@ -14,6 +15,11 @@ export interface BufferOwner {
    * @returns undefined if the index makes no files of new records
    */
   save(bufferOf: () => KeyBuffer | undefined): Promise<unknown> | undefined;
+}
+
+interface AppliedRecords extends RecordSpans {
+  /** If it is set, the first use of the records' bytes or places decodes it. */
+  readonly stored?: StoredBatch;
 }
 
 /** A complete buffer that waits for its turn to be written. */
@@ -67,8 +73,8 @@ export class NewestKeys implements Evictable {
   }
 
   /** Hot: called for the records of every applied entry. */
-  add(records: RecordSpans, firstOffset: number, timeUs: number): void {
-    const { starts, ends, count } = records;
+  add(records: AppliedRecords, firstOffset: number, timeUs: number): void {
+    const { count } = records;
     if (count === 0) return;
     if (this.open !== undefined && this.open.nextOffset !== firstOffset) this.clear();
     let record = 0;
@@ -85,7 +91,7 @@ export class NewestKeys implements Evictable {
       if (unwritten === undefined) this.clear();
       else this.#memory.used(unwritten, open.bytes);
     }
-    if (record < count) this.unreadBytes += Math.abs(ends[count - 1]! - starts[record]!);
+    if (record < count) this.unreadBytes += bytesFrom(records, record);
   }
 
   /** Writes the open buffer, unless its records are so few that they are better read again. */
@@ -142,4 +148,11 @@ export class NewestKeys implements Evictable {
     unwritten.release?.();
     this.#memory.forget(unwritten);
   }
+}
+
+/** About the size of the records from this one on. It does not decode a stored batch. */
+function bytesFrom(records: AppliedRecords, first: number): number {
+  const { count, stored } = records;
+  if (stored !== undefined) return (stored.recordBytes * (count - first)) / count;
+  return Math.abs(records.ends[count - 1]! - records.starts[first]!);
 }

@@ -79,7 +79,10 @@ export class KeyWaiters {
   }
 
   /** Hot: called for every applied entry. */
-  appended({ bytes, starts, ends, count }: RecordSpans): void {
+  appended(records: RecordSpans): void {
+    // Reading the records would decode a stored batch.
+    if (this.#byHash.size === 0) return;
+    const { bytes, starts, ends, count } = records;
     for (let record = 0; record < count && this.#byHash.size > 0; record += 1) {
       if (!findKey(bytes, starts[record]!, ends[record]!, found)) continue;
       const { start, end } = found;
