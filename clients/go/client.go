@@ -24,6 +24,7 @@ import (
 
 type config struct {
 	token         func(context.Context) (string, error)
+	hasTokenFunc  bool
 	tls           *tls.Config
 	timeout       time.Duration
 	bufferBytes   int
@@ -57,7 +58,7 @@ func WithToken(token string) Option {
 
 // WithTokenFunc calls token before each request, possibly from several goroutines at once. It should cache its result.
 func WithTokenFunc(token func(context.Context) (string, error)) Option {
-	return option(token != nil, "the token function is nil", func(c *config) { c.token = token })
+	return option(token != nil, "the token function is nil", func(c *config) { c.token, c.hasTokenFunc = token, true })
 }
 
 // WithTLS sets the CAs and the client certificate for servers, whose URLs must all start with https://.
@@ -118,6 +119,7 @@ type Client struct {
 	stop, interrupt, end     context.CancelCauseFunc
 	workers                  sync.WaitGroup
 	tasks                    tasks
+	lookUps                  lookUps
 	closed                   chan struct{}
 
 	mu        sync.Mutex
@@ -137,6 +139,7 @@ func Connect(servers string, options ...Option) (*Client, error) {
 		config:    config{timeout: 30 * time.Second, bufferBytes: 64 << 20, logger: slog.Default()},
 		closed:    make(chan struct{}),
 		appenders: map[string]*appender{},
+		lookUps:   lookUps{lanes: map[laneID]*lane{}},
 	}
 	for _, option := range options {
 		if option == nil {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"time"
 
 	"example.com/proglog/internal/pb"
 )
@@ -15,10 +16,13 @@ const callKeysMax = 1000
 //
 // The partitions are read at different moments during the call, so the result may have only a part of a concurrent
 // transaction, which [Tx.Latest] prevents. In a topic that is partitioned by client, Latest searches all partitions for
-// the records with the latest append times.
+// the records with the latest append times. Concurrent calls share requests.
 func (t *Topic) Latest(ctx context.Context, keys ...[]byte) ([]*StoredRecord, error) {
-	found, err := t.lookUp(ctx, keys, false)
-	return found.records, err.orNil()
+	if err := cmp.Or(t.err, checkKeys(keys...)); err != nil || len(keys) == 0 {
+		return nil, err.orNil()
+	}
+	records, err := t.client.lookUps.run(ctx, t, keys)
+	return records, err.orNil()
 }
 
 // snapshot is the state of one partition from which keys were read.
@@ -35,13 +39,20 @@ type lookup struct {
 	snapshots []snapshot
 }
 
-func (t *Topic) lookUp(ctx context.Context, keys [][]byte, isOnePartition bool) (found lookup, _ *Error) {
+func (t *Topic) lookUp(ctx context.Context, keys [][]byte, isOnePartition bool) (lookup, *Error) {
 	if err := cmp.Or(t.err, checkKeys(keys...)); err != nil {
 		return lookup{}, err
 	}
+	return t.lookUpSince(ctx, keys, isOnePartition, time.Now())
+}
+
+// lookUpSince takes valid keys. The client's timeout counts from began.
+func (t *Topic) lookUpSince(
+	ctx context.Context, keys [][]byte, isOnePartition bool, began time.Time,
+) (found lookup, _ *Error) {
 	ctx, done := until(ctx, t.client.life)
 	defer done()
-	retrier := &retrier{client: t.client}
+	retrier := &retrier{client: t.client, spent: time.Since(began)}
 	request := &pb.GetLatestRequest{OnePartition: isOnePartition}
 	// A response has as many results as fit.
 	for len(found.records) < len(keys) {
@@ -80,16 +91,25 @@ func decodeMerged(record *pb.ConsumedRecord, ofResponse uint32) *StoredRecord {
 	return decodeRecord(record, int(cmp.Or(record.GetPartition(), ofResponse)))
 }
 
-// add takes the next response.
-func (l *lookup) add(t *Topic, response *pb.GetLatestResponse) {
-	first := len(l.records)
-	var all []int
+// appendLatest appends a record, or nil, for each result of a response.
+func appendLatest(records []*StoredRecord, response *pb.GetLatestResponse) []*StoredRecord {
 	for _, result := range response.Results {
 		var record *StoredRecord
 		if result.Record != nil {
 			record = decodeMerged(result.Record, response.GetPartition())
 		}
-		all, l.records = append(all, len(l.records)), append(l.records, record)
+		records = append(records, record)
+	}
+	return records
+}
+
+// add takes the next response.
+func (l *lookup) add(t *Topic, response *pb.GetLatestResponse) {
+	first := len(l.records)
+	l.records = appendLatest(l.records, response)
+	var all []int
+	for at := range response.Results {
+		all = append(all, first+at)
 	}
 	if len(response.Snapshots) == 0 {
 		l.snapshots = append(l.snapshots, snapshot{t.stateAt(response.Partition, response.TopicId, response.ReadOffset), all})

@@ -448,6 +448,8 @@ type retrier struct {
 	client *Client
 	// isPatient retries without limit. Otherwise each call is retried for the client's timeout.
 	isPatient bool
+	// spent is the part of that timeout which the next call has already used.
+	spent time.Duration
 	// isStarting is true while it is a final error that no server responds. The first response to any call ends that.
 	isStarting atomic.Bool
 }
@@ -468,7 +470,7 @@ func (r *retrier) do(ctx context.Context, c *call) *Error {
 	t := r.client.transport
 	start := time.Now()
 	if !r.isPatient {
-		c.end = start.Add(r.client.timeout)
+		c.end, r.spent = start.Add(r.client.timeout-r.spent), 0
 	}
 	var delays backoff
 	var reported *Error

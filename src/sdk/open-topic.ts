@@ -197,4 +197,6 @@ function either(ending: AbortSignal, signal: AbortSignal | undefined): AbortSign
   return signal ? AbortSignal.any([ending, signal]) : ending;
 }
 
-const loadKeys = () => import("./keys/keys.ts");
+/** Each `import` of a loaded module costs Node.js more than the rest of a look-up. */
+let loadedKeys: typeof import("./keys/keys.ts") | undefined;
+const loadKeys = async () => (loadedKeys ??= await import("./keys/keys.ts"));

@@ -121,4 +121,6 @@ export class OpenTopic {
 function either(ending, signal) {
     return signal ? AbortSignal.any([ending, signal]) : ending;
 }
-const loadKeys = () => import("./keys/keys.js");
+/** Each `import` of a loaded module costs Node.js more than the rest of a look-up. */
+let loadedKeys;
+const loadKeys = async () => (loadedKeys ??= await import("./keys/keys.js"));

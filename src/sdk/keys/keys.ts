@@ -12,6 +12,7 @@ import {
 } from "../append/record-options.ts";
 import type { LogError } from "../log-error.ts";
 import { partitionRequired } from "../partition-errors.ts";
+import { lookUp } from "../read/look-ups.ts";
 import { readLatest, type Snapshot } from "../read/read-latest.ts";
 import {
   CALL_OPTIONS,
@@ -29,13 +30,13 @@ type Decide = (records: readonly (LogRecord | undefined)[]) => Decision | Promis
 
 /** @throws {LogError} @throws {SchemaError} */
 export async function latest(
-  { sender, schema, options, signal }: TopicCall,
+  { log, sender, schema, options, signal }: TopicCall,
   keys: readonly Uint8Array[],
 ): Promise<(LogRecord | undefined)[]> {
   checkKnown(options, CALL_OPTIONS);
-  const lookUp = { name: sender.topic.name, partition: options.partition, signal };
-  const records = (await readLatest(sender, lookUp, keys)).map(({ record }) => record);
-  await checkRecords(schema, records);
+  const of = { name: sender.topic.name, partition: options.partition, signal };
+  const records = await lookUp(log, of, keys);
+  if (schema !== undefined) await checkRecords(schema, records);
   return records;
 }
 
@@ -80,14 +81,14 @@ async function decideAndAppend(
   const isNamed = options.partition !== undefined;
   // With a named partition, `onePartition` would only keep the server from checking the others.
   const needsOne = !isNamed && topicOfName(name) === name;
-  const lookUp = {
+  const of = {
     name,
     partition: options.partition,
     signal,
     ...(needsOne && { onePartition: true as const }),
   };
   for (;;) {
-    const found = await readLatest(sender, lookUp, keys).catch((error: LogError) => {
+    const found = await readLatest(sender, of, keys).catch((error: LogError) => {
       if (error?.reason !== "PARTITION_REQUIRED") throw error;
       const advice = "its clients choose the partition of a key, so pass the option partition";
       throw partitionRequired(name, layoutOf(error.metadata), "run transact", advice);

@@ -1,9 +1,16 @@
 import { ByteWriter } from "../../base/bytes.ts";
 import { partitionName, topicOfName } from "../../base/partitions.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
-import { contentsOf, decodePacked, numberIn, optionalNumberIn } from "../../client-core/wire.ts";
+import {
+  contentsOf,
+  decodePacked,
+  FieldCursor,
+  numberIn,
+  optionalNumberIn,
+} from "../../client-core/wire.ts";
 import {
   GET_LATEST_REQUEST_KEYS_TAG,
+  GET_LATEST_REQUEST_MAX_BYTES_TAG,
   GET_LATEST_REQUEST_ONE_PARTITION_NUMBER,
   GET_LATEST_REQUEST_READ_OFFSET_TAG,
   GET_LATEST_REQUEST_TOPIC_ID_TAG,
@@ -66,7 +73,7 @@ export function readLatest(
     let snapshot: Snapshot | undefined;
     while (found.length < keys.length) {
       const some = keys.slice(found.length, found.length + KEYS_MAX);
-      const request = encodeRequest(name, some, snapshot, onePartition);
+      const request = encodeRequest(name, some, snapshot, onePartition).finish();
       try {
         const response = await retry(() =>
           caller.calls.call("LogService/GetLatest", request, signal),
@@ -86,12 +93,29 @@ export function readLatest(
   });
 }
 
+/**
+ * Makes one call for the keys of several callers, without retries.
+ * @returns the records of the first keys, within `bytesMax`. They share no memory @throws {LogError}
+ */
+export function readOnce(
+  calls: Caller["calls"],
+  { name: topic, partition, signal }: LookUp,
+  keys: readonly Uint8Array[],
+  bytesMax: number,
+): Promise<(LogRecord | undefined)[]> {
+  return openNamed(topic, partition, async (name) => {
+    const request = encodeRequest(name, keys).u8(GET_LATEST_REQUEST_MAX_BYTES_TAG).varint(bytesMax);
+    const response = await calls.call("LogService/GetLatest", request.finish(), signal);
+    return decodeRecords(response, true);
+  });
+}
+
 function encodeRequest(
   topic: string,
   keys: readonly Uint8Array[],
-  snapshot: Snapshot | undefined,
-  onePartition: boolean | undefined,
-): Uint8Array {
+  snapshot?: Snapshot,
+  onePartition?: boolean,
+): ByteWriter {
   const partition = snapshot?.partition;
   const name = partition === undefined ? topic : partitionName(topicOfName(topic), partition);
   const request = new ByteWriter().u8(GET_LATEST_REQUEST_TOPIC_TAG).text(name);
@@ -101,7 +125,27 @@ function encodeRequest(
     request.u8(GET_LATEST_REQUEST_READ_OFFSET_TAG).varint(snapshot.readOffset);
     request.u8(GET_LATEST_REQUEST_TOPIC_ID_TAG).varint(snapshot.topicId);
   }
-  return request.finish();
+  return request;
+}
+
+/** @param areCopies the records are no views of the response */
+function decodeRecords(response: Uint8Array, areCopies = false): (LogRecord | undefined)[] {
+  const partition = optionalNumberIn(response, GET_LATEST_RESPONSE_PARTITION_TAG);
+  const [decoded, result, field] = [new ConsumedRecord(), new FieldCursor(), new FieldCursor()];
+  const records: (LogRecord | undefined)[] = [];
+  for (result.reset(response); result.next();) {
+    if (result.tag !== GET_LATEST_RESPONSE_RESULTS_TAG) continue;
+    let record: LogRecord | undefined;
+    for (field.reset(response, result.start, result.end); field.next();) {
+      if (field.tag !== LATEST_RECORD_RECORD_TAG) continue;
+      const { start, end } = field;
+      if (areCopies) decoded.decode(response.slice(start, end), 0, end - start);
+      else decoded.decode(response, start, end);
+      record = new Received(decoded, decoded.partition ?? partition);
+    }
+    records.push(record);
+  }
+  return records;
 }
 
 /** A response has as many results as fit. @returns those, and the snapshot if there is only one */
@@ -116,13 +160,7 @@ function decodeResponse(response: Uint8Array): { items: Latest[]; only: Snapshot
           readOffset: numberIn(response, GET_LATEST_RESPONSE_READ_OFFSET_TAG),
         };
   const ofAll: Snapshot[] = only ? [only] : [];
-  const decoded = new ConsumedRecord();
-  const items = contentsOf(response, GET_LATEST_RESPONSE_RESULTS_TAG).map((result) => {
-    const [bytes] = contentsOf(result, LATEST_RECORD_RECORD_TAG);
-    if (bytes) decoded.decode(bytes, 0, bytes.length);
-    const record = bytes && new Received(decoded, decoded.partition ?? only?.partition);
-    return { record, snapshots: ofAll };
-  });
+  const items = decodeRecords(response).map((record) => ({ record, snapshots: ofAll }));
   for (const message of several) {
     const snapshot = {
       partition: numberIn(message, PARTITION_SNAPSHOT_PARTITION_TAG),

@@ -237,6 +237,10 @@ export class FetchCalls implements ReadCalls {
     throw decodeError(await answer.json().catch(() => {})) ?? strangerError(server, answer);
   }
 
+  get hasTokenFunction(): boolean {
+    return typeof this.#token === "function";
+  }
+
   /** @throws {LogError} */
   async readToken(): Promise<string | undefined> {
     let token: unknown;

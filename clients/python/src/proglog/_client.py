@@ -17,6 +17,7 @@ from typing import Any
 from ._appender import Appender
 from ._errors import closed
 from ._gevent import new_event_loop
+from ._look_ups import LookUps
 from ._reader import Source
 from ._tasks import Stopped, Tasks, Threads, post, until
 from ._transport import Options, Transport
@@ -44,6 +45,7 @@ class Client:
         self._is_closed = False
         self._is_dropped = False
         self._loop = new_event_loop()
+        self.look_ups = LookUps(self._loop, self._calls, options.timeout)
         self._ended: asyncio.Future[None] = self._loop.create_future()
         self._thread = threading.Thread(target=self._run_loop, name="proglog", daemon=True)
         self._thread.start()
@@ -197,6 +199,7 @@ class Client:
             self._is_closed = True
             for appender in self._appenders.values():
                 appender.close()
+        self.look_ups.close()
         self._ended.set_result(None)
         try:
             # A call that was accepted a moment ago takes two turns of the loop to begin.

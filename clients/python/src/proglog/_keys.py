@@ -8,6 +8,7 @@ from typing import NamedTuple
 from ._conflict_timeout import ConflictTimeout
 from ._errors import LogError
 from ._gen.log_service_pb2 import GetLatestRequest, GetLatestResponse
+from ._gen.record_pb2 import ConsumedRecord
 from ._partitions import Layout, call_partition, has_grown, partition_name
 from ._producer import Producer
 from ._reasons import IS_FAILED_CONDITION
@@ -63,8 +64,32 @@ class Keys:
         self._topic = topic
         self._producer_of = producer_of
 
-    async def latest(self, keys: Sequence[bytes], partition: int | None) -> list[Record | None]:
-        return (await self.look_up(keys, partition)).records
+    async def latest(
+        self, keys: Sequence[bytes], partition: int | None, deadline: float | None = None
+    ) -> list[Record | None]:
+        return (await self.look_up(keys, partition, deadline=deadline)).records
+
+    async def read_once(
+        self, keys: Sequence[bytes], partition: int | None, bytes_max: int
+    ) -> list[Record | None]:
+        """Make one attempt for the keys of several callers, and return the records that fit."""
+
+        async def call(name: str) -> GetLatestResponse:
+            request = GetLatestRequest(topic=name, keys=keys, max_bytes=bytes_max)
+            return await self._transport.attempt("LogService/GetLatest", request, GetLatestResponse)
+
+        response = await call_partition(self._topic, partition, call)
+        records: list[Record | None] = []
+        common = response.partition
+        for result in response.results:
+            if not result.HasField("record"):
+                records.append(None)
+                continue
+            # A part of the response would keep the records of all callers in memory.
+            own = ConsumedRecord()
+            own.CopyFrom(result.record)
+            records.append(Record(own, own.partition or common))
+        return records
 
     async def begin(self, keys: Sequence[bytes], partition: int | None) -> Lookup:
         try:
@@ -73,9 +98,13 @@ class Keys:
             raise Layout.of(self._topic, error).required("run transact") from None
 
     async def look_up(
-        self, keys: Sequence[bytes], partition: int | None, is_one_partition: bool = False
+        self,
+        keys: Sequence[bytes],
+        partition: int | None,
+        is_one_partition: bool = False,
+        deadline: float | None = None,
     ) -> Lookup:
-        """Make several calls if the records do not fit in one response."""
+        """Make several calls if the records do not fit in one response, the first by `deadline`."""
         read = Lookup(keys, partition is not None)
         same: Snapshot | None = None
 
@@ -88,7 +117,11 @@ class Keys:
                 one_partition=is_one_partition,
             )
             return await self._transport.call(
-                "LogService/GetLatest", request, GetLatestResponse, is_patient=True
+                "LogService/GetLatest",
+                request,
+                GetLatestResponse,
+                is_patient=True,
+                deadline=deadline,
             )
 
         while len(read.records) < len(keys):
@@ -101,6 +134,7 @@ class Keys:
                 read, same = Lookup(keys, read.is_named), None
                 continue
             read.add(response)
+            deadline = None
             # The remaining keys of a single partition are read from the same snapshot.
             same = None if response.snapshots else read.snapshots[-1]
         return read

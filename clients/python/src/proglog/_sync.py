@@ -539,10 +539,12 @@ class Topic[V = Any](TopicHandle[V]):
         """Return the latest record of each key, or None for a key without one.
 
         The partitions are read at different moments during the call, so the result may have only a
-        part of a concurrent transaction, which `Transaction.latest` prevents.
+        part of a concurrent transaction, which `Transaction.latest` prevents. Concurrent calls
+        share requests.
         """
-        work = self._appender.keys.latest(to_keys(keys, 0), to_partition(partition))
-        return typed(self._client.call(work).result(), self._codec)
+        source, checked = self._appender.keys, to_keys(keys, 0)
+        records = self._client.look_ups.run(source, checked, to_partition(partition))
+        return typed(records, self._codec)
 
     def transact(
         self,

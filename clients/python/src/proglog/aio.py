@@ -103,13 +103,16 @@ def connect(
         assert callable(token)
         result = await threads.run(token)
         if loop is None or not inspect.isawaitable(result):
+            options.may_token_vary = False
             return result
+        options.may_token_vary = True
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(_resolve(result), loop))
 
     if callable(token):
         check_function(token, "token", 0)
     source = get_token if callable(token) else token
     options = Options(urls, source, timeout, wait_for_server, direct, tls, logger)
+    options.may_token_vary = callable(token)
     return Log(Root(options, to_middleware(middleware, is_async=True)))
 
 
@@ -494,8 +497,11 @@ class Topic[V = Any](TopicHandle[V]):
         self, keys: Iterable[Data], *, partition: int | None = None
     ) -> list[Record[V] | None]:
         """Return the latest record of each key, or None for a key without one."""
-        work = self._appender.keys.latest(to_keys(keys, 0), to_partition(partition))
-        return typed(await self._client.call_async(work), self._codec)
+        source, checked, partition = self._appender.keys, to_keys(keys, 0), to_partition(partition)
+        client = self._client
+        if client.transport.options.may_token_vary:
+            return typed(await client.call_async(source.latest(checked, partition)), self._codec)
+        return typed(await client.look_ups.run_async(source, checked, partition), self._codec)
 
     async def transact(
         self,

@@ -6,17 +6,19 @@ import { FAILED_CONDITIONS } from "../../client-core/append/producer-state.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
 import { encodeOptions, NOTHING_APPENDED, optionFields, withBatch, withTtl, } from "../append/record-options.js";
 import { partitionRequired } from "../partition-errors.js";
+import { lookUp } from "../read/look-ups.js";
 import { readLatest } from "../read/read-latest.js";
 import { CALL_OPTIONS, EACH_RECORD_ADVICE, inMiddleware, } from "../session.js";
 import { addData, checked } from "../values/schema.js";
 import { encodeParts, partsOf } from "../values/values.js";
 import { ConflictTimeout } from "./conflict-timeout.js";
 /** @throws {LogError} @throws {SchemaError} */
-export async function latest({ sender, schema, options, signal }, keys) {
+export async function latest({ log, sender, schema, options, signal }, keys) {
     checkKnown(options, CALL_OPTIONS);
-    const lookUp = { name: sender.topic.name, partition: options.partition, signal };
-    const records = (await readLatest(sender, lookUp, keys)).map(({ record }) => record);
-    await checkRecords(schema, records);
+    const of = { name: sender.topic.name, partition: options.partition, signal };
+    const records = await lookUp(log, of, keys);
+    if (schema !== undefined)
+        await checkRecords(schema, records);
     return records;
 }
 /** @throws {SchemaError} */
@@ -50,14 +52,14 @@ async function decideAndAppend(call, keys, decide, change) {
     const isNamed = options.partition !== undefined;
     // With a named partition, `onePartition` would only keep the server from checking the others.
     const needsOne = !isNamed && topicOfName(name) === name;
-    const lookUp = {
+    const of = {
         name,
         partition: options.partition,
         signal,
         ...(needsOne && { onePartition: true }),
     };
     for (;;) {
-        const found = await readLatest(sender, lookUp, keys).catch((error) => {
+        const found = await readLatest(sender, of, keys).catch((error) => {
             if (error?.reason !== "PARTITION_REQUIRED")
                 throw error;
             const advice = "its clients choose the partition of a key, so pass the option partition";

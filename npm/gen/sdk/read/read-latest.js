@@ -2,7 +2,7 @@
 import { ByteWriter } from "../../base/bytes.js";
 import { partitionName, topicOfName } from "../../base/partitions.js";
 import { ConsumedRecord } from "../../client-core/consumed-record.js";
-import { contentsOf, decodePacked, numberIn, optionalNumberIn } from "../../client-core/wire.js";
+import { contentsOf, decodePacked, FieldCursor, numberIn, optionalNumberIn } from "../../client-core/wire.js";
 import { LogError } from "../log-error.js";
 import { Received } from "../values/values.js";
 import { openNamed } from "./named-partition.js";
@@ -18,7 +18,7 @@ export function readLatest(caller, { name: topic, partition, signal, onePartitio
         let snapshot;
         while (found.length < keys.length) {
             const some = keys.slice(found.length, found.length + KEYS_MAX);
-            const request = encodeRequest(name, some, snapshot, onePartition);
+            const request = encodeRequest(name, some, snapshot, onePartition).finish();
             try {
                 const response = await retry(() => caller.calls.call("LogService/GetLatest", request, signal));
                 const { items, only } = decodeResponse(response);
@@ -39,6 +39,17 @@ export function readLatest(caller, { name: topic, partition, signal, onePartitio
         return found;
     });
 }
+/**
+ * Makes one call for the keys of several callers, without retries.
+ * @returns the records of the first keys, within `bytesMax`. They share no memory @throws {LogError}
+ */
+export function readOnce(calls, { name: topic, partition, signal }, keys, bytesMax) {
+    return openNamed(topic, partition, async (name) => {
+        const request = encodeRequest(name, keys).u8(/* GET_LATEST_REQUEST_MAX_BYTES_TAG */ 0x40).varint(bytesMax);
+        const response = await calls.call("LogService/GetLatest", request.finish(), signal);
+        return decodeRecords(response, true);
+    });
+}
 function encodeRequest(topic, keys, snapshot, onePartition) {
     const partition = snapshot?.partition;
     const name = partition === undefined ? topic : partitionName(topicOfName(topic), partition);
@@ -51,7 +62,30 @@ function encodeRequest(topic, keys, snapshot, onePartition) {
         request.u8(/* GET_LATEST_REQUEST_READ_OFFSET_TAG */ 0x18).varint(snapshot.readOffset);
         request.u8(/* GET_LATEST_REQUEST_TOPIC_ID_TAG */ 0x30).varint(snapshot.topicId);
     }
-    return request.finish();
+    return request;
+}
+/** @param areCopies the records are no views of the response */
+function decodeRecords(response, areCopies = false) {
+    const partition = optionalNumberIn(response, /* GET_LATEST_RESPONSE_PARTITION_TAG */ 0x70);
+    const [decoded, result, field] = [new ConsumedRecord(), new FieldCursor(), new FieldCursor()];
+    const records = [];
+    for (result.reset(response); result.next();) {
+        if (result.tag !== /* GET_LATEST_RESPONSE_RESULTS_TAG */ 0x0a)
+            continue;
+        let record;
+        for (field.reset(response, result.start, result.end); field.next();) {
+            if (field.tag !== /* LATEST_RECORD_RECORD_TAG */ 0x0a)
+                continue;
+            const { start, end } = field;
+            if (areCopies)
+                decoded.decode(response.slice(start, end), 0, end - start);
+            else
+                decoded.decode(response, start, end);
+            record = new Received(decoded, decoded.partition ?? partition);
+        }
+        records.push(record);
+    }
+    return records;
 }
 /** A response has as many results as fit. @returns those, and the snapshot if there is only one */
 function decodeResponse(response) {
@@ -64,14 +98,7 @@ function decodeResponse(response) {
             readOffset: numberIn(response, /* GET_LATEST_RESPONSE_READ_OFFSET_TAG */ 0x10),
         };
     const ofAll = only ? [only] : [];
-    const decoded = new ConsumedRecord();
-    const items = contentsOf(response, /* GET_LATEST_RESPONSE_RESULTS_TAG */ 0x0a).map((result) => {
-        const [bytes] = contentsOf(result, /* LATEST_RECORD_RECORD_TAG */ 0x0a);
-        if (bytes)
-            decoded.decode(bytes, 0, bytes.length);
-        const record = bytes && new Received(decoded, decoded.partition ?? only?.partition);
-        return { record, snapshots: ofAll };
-    });
+    const items = decodeRecords(response).map((record) => ({ record, snapshots: ofAll }));
     for (const message of several) {
         const snapshot = {
             partition: numberIn(message, /* PARTITION_SNAPSHOT_PARTITION_TAG */ 0x08),

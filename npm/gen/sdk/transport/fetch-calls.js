@@ -144,6 +144,9 @@ export class FetchCalls {
             return answer;
         throw decodeError(await answer.json().catch(() => { })) ?? strangerError(server, answer);
     }
+    get hasTokenFunction() {
+        return typeof this.#token === "function";
+    }
     /** @throws {LogError} */
     async readToken() {
         let token;

@@ -13,6 +13,7 @@ import { HEALTH } from "./health.ts";
 import { JOB_HANDLES } from "./job-handles.ts";
 import { JOBS } from "./jobs.ts";
 import { KEYS } from "./keys.ts";
+import { LOOK_UPS } from "./look-ups.ts";
 import { PARTITIONS } from "./partitions.ts";
 import { READ_MODELS } from "./read-models.ts";
 import { READS } from "./reads.ts";
@@ -31,6 +32,7 @@ export const SCENARIOS: readonly Scenario[] = [
   READS,
   READ_MODELS,
   KEYS,
+  LOOK_UPS,
   DELETIONS,
   PARTITIONS,
   SCHEDULES,

@@ -1,0 +1,70 @@
+import asyncio
+from collections.abc import Sequence
+from contextvars import ContextVar
+
+import pytest
+
+from proglog import LogError, Topic, aio
+from proglog._keys import Keys
+from proglog._records import Record
+
+KEYS = [f"k{number}" for number in range(10)]
+
+
+@pytest.fixture
+def combined(topic: Topic, monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """The number of keys of each combined call."""
+    counts: list[int] = []
+    original = Keys.read_once
+
+    async def read_once(
+        self: Keys, keys: Sequence[bytes], partition: int | None, bytes_max: int
+    ) -> list[Record | None]:
+        counts.append(len(keys))
+        return await original(self, keys, partition, bytes_max)
+
+    monkeypatch.setattr(Keys, "read_once", read_once)
+    topic.append_all(topic.record(key, key=key) for key in KEYS)
+    return counts
+
+
+def test_look_ups_share_a_call_that_outlasts_a_cancellation_and_close(
+    url: str, topic: Topic, combined: list[int]
+) -> None:
+    async def main() -> None:
+        async with aio.connect(url) as log:
+            own = log.topic(topic.name)
+            canceled, *others = (asyncio.create_task(own.latest([key])) for key in KEYS)
+            await asyncio.sleep(0)
+            canceled.cancel()
+        assert [record and record.text() for (record,) in await asyncio.gather(*others)] == KEYS[1:]
+        assert canceled.cancelled()
+        assert not log._client.look_ups.lanes
+        with pytest.raises(LogError, match="closed"):
+            await own.latest(KEYS)
+
+    asyncio.run(main())
+    assert combined in ([9], [10])
+
+
+def test_an_asynchronous_token_function_runs_for_each_look_up_in_its_context(
+    url: str, topic: Topic, combined: list[int]
+) -> None:
+    user: ContextVar[str] = ContextVar("user")
+    seen = set()
+
+    async def token() -> str:
+        seen.add(user.get())
+        raise OSError("no token")
+
+    async def main() -> None:
+        async def look_up(key: str) -> None:
+            user.set(key)
+            with pytest.raises(LogError, match="no token"):
+                await log.topic(topic.name).latest([key])
+
+        async with aio.connect(url, token=token) as log:
+            await asyncio.gather(*map(look_up, KEYS))
+
+    asyncio.run(main())
+    assert (seen, combined) == (set(KEYS), [])
