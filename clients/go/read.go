@@ -456,7 +456,11 @@ func (r *reading) findLast(ctx context.Context, count int) *Error {
 			}
 			if !starts[f.partition].isSet {
 				starts[f.partition] = position{f.partition, true, page.HighWatermark, page.CleanOffset}
-				f.end = &page.HighWatermark
+				f.first = &pb.ConsumeResponse{
+					ResumeOffset: page.HighWatermark, HighWatermark: page.HighWatermark,
+					CleanOffset: page.CleanOffset, SplitOffset: page.SplitOffset,
+				}
+				f.end = &f.first.HighWatermark
 			}
 			for _, record := range page.Records {
 				newest = append(newest, found{record.AppendTimeUnixUs, f.partition, record.Offset})
@@ -494,6 +498,10 @@ func (r *reading) findLast(ctx context.Context, count int) *Error {
 		f.request.CleanOffset = starts[at].cleanOffset
 		if r.follows {
 			f.end = nil
+		}
+		// A partition without any of the records is not asked again.
+		if f.end == nil || starts[at].offset < *f.end {
+			f.first = nil
 		}
 	}
 	return nil

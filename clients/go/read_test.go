@@ -2,6 +2,8 @@ package proglog
 
 import (
 	"bytes"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -26,5 +28,29 @@ func TestGrownTopicReturnsAKeyInOrder(t *testing.T) {
 			}
 			break
 		}
+	}
+}
+
+func TestTheLastRecordsAreReadOnlyFromTheirPartitions(t *testing.T) {
+	p, topic := newProxiedTopic(t, 8)
+	ctx := t.Context()
+	for partition := range 8 {
+		_, err := topic.Partition(partition).Append(ctx, Record{})
+		must(t, err)
+	}
+	var calls atomic.Int32
+	p.before.Store(new(func(method string, _ []byte) {
+		if method == "Consume" {
+			calls.Add(1)
+		}
+	}))
+	var found []int
+	for record, err := range topic.Read(ctx, FromLast(2)) {
+		must(t, err)
+		found = append(found, record.Partition)
+	}
+	// The first call learns the number of partitions.
+	if !slices.Equal(found, []int{6, 7}) || calls.Load() != 1+8+2 {
+		t.Errorf("%d calls have returned records of the partitions %v", calls.Load(), found)
 	}
 }

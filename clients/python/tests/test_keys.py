@@ -196,3 +196,14 @@ def test_a_grown_topic_returns_a_key_in_order(
     with topic.read(key="k", follow=follow) as records:
         assert [next(records).text(), next(records).text()] == ["old", "new"]
     assert not failures
+
+
+def test_last_records_are_read_only_from_their_partitions(
+    partitioned: Topic, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for partition in range(4):
+        partitioned.append(str(partition), partition=partition)
+    sent: list[ConsumeRequest] = []
+    intercept(monkeypatch, lambda request, _: sent.append(request))
+    assert [one.text() for one in partitioned.read(-1)] == ["3"]
+    assert [one.topic for one in sent if not one.direction] == [f"{partitioned.name}~3"]

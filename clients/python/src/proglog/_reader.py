@@ -289,6 +289,7 @@ class Read(Source):
                 if not request.HasField("offset"):
                     self._move(feed, response.high_watermark, response.clean_offset)
                     feed.end = None if self.follows else response.high_watermark
+                    feed.split_offset = response.split_offset
                 for record in response.records:
                     entry = (record.append_time_unix_us, feed.partition, record.offset)
                     if len(newest) < count:
@@ -307,6 +308,11 @@ class Read(Source):
                 self._positions[partition] = (offset, position[1])
         for feed in self._feeds:
             feed.start, feed.clean_offset = self._start_of(feed.partition)
+            if (end := feed.end) is not None and feed.start["offset"] == end:
+                # A partition without any of the records is not asked again.
+                empty = ConsumeResponse(resume_offset=end, high_watermark=end)
+                empty.split_offset = feed.split_offset
+                self._receive(feed, empty)
 
     def _feed(self, layout: Layout, partition: int) -> _Feed:
         return _Feed(partition, layout.name(partition), layout.topic_id, *self._start_of(partition))
