@@ -1,17 +1,23 @@
-import { create, toBinary } from "@bufbuild/protobuf";
-import { ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
+import { ByteWriter, EMPTY_BYTES, varintSize } from "../../base/bytes.ts";
 import {
   GET_LATEST_RESPONSE_RESULTS_NUMBER,
   GET_LATEST_RESPONSE_RESULTS_TAG,
+  GET_LATEST_RESPONSE_SNAPSHOTS_TAG,
+  GET_LATEST_RESPONSE_TOPIC_ID_TAG,
   LATEST_RECORD_RECORD_NUMBER,
+  PARTITION_SNAPSHOT_KEY_NUMBERS_TAG,
+  PARTITION_SNAPSHOT_PARTITION_TAG,
+  PARTITION_SNAPSHOT_READ_OFFSET_TAG,
+  PARTITION_SNAPSHOT_TOPIC_ID_TAG,
 } from "../../gen/fields.ts";
-import {
-  GetLatestRequestSchema,
-  GetLatestResponseSchema,
-} from "../../gen/proglog/v1/log_service_pb.ts";
+import { GetLatestRequestSchema } from "../../gen/proglog/v1/log_service_pb.ts";
 import { OBJECT_BYTES } from "../../service/limits.ts";
 import type { LatestRequest } from "../../service/log/latest.ts";
-import { GET_LATEST, type WholeLatestResult } from "../../service/log/whole/latest.ts";
+import {
+  GET_LATEST,
+  type PartitionSnapshot,
+  type WholeLatestResult,
+} from "../../service/log/whole/latest.ts";
 import { encodedOf } from "../calls/envelope.ts";
 import { readRequest } from "../check-request.ts";
 import { toConsistency, toOffsetValue } from "../fields.ts";
@@ -54,14 +60,21 @@ function encodeWhole(whole: NonNullable<WholeLatestResult["whole"]>, topicId: nu
     message
       .u8(GET_LATEST_RESPONSE_RESULTS_TAG)
       .sized(record ? encodeConsumed(record) : EMPTY_BYTES);
-  const rest = create(GetLatestResponseSchema, {
-    topicId: BigInt(topicId),
-    snapshots: whole.snapshots.map((one) => ({
-      partition: one.partition,
-      topicId: BigInt(one.topicId),
-      readOffset: BigInt(one.readOffset),
-      keyNumbers: [...one.keyNumbers],
-    })),
-  });
-  return encodedOf(message.raw(toBinary(GetLatestResponseSchema, rest)).finish());
+  message.u8(GET_LATEST_RESPONSE_TOPIC_ID_TAG).varint(topicId);
+  for (const snapshot of whole.snapshots) writeSnapshot(message, snapshot);
+  return encodedOf(message.finish());
+}
+
+function writeSnapshot(message: ByteWriter, snapshot: PartitionSnapshot): void {
+  const { partition, topicId, readOffset, keyNumbers } = snapshot;
+  const numbersBytes = keyNumbers.reduce((sum, number) => sum + varintSize(number), 0);
+  const sizeOf = (value: number) => (value === 0 ? 0 : 1 + varintSize(value));
+  const byteLength =
+    sizeOf(partition) + sizeOf(topicId) + sizeOf(readOffset) + sizeOf(numbersBytes) + numbersBytes;
+  message.u8(GET_LATEST_RESPONSE_SNAPSHOTS_TAG).varint(byteLength);
+  if (partition > 0) message.u8(PARTITION_SNAPSHOT_PARTITION_TAG).varint(partition);
+  if (topicId > 0) message.u8(PARTITION_SNAPSHOT_TOPIC_ID_TAG).varint(topicId);
+  if (readOffset > 0) message.u8(PARTITION_SNAPSHOT_READ_OFFSET_TAG).varint(readOffset);
+  if (numbersBytes > 0) message.u8(PARTITION_SNAPSHOT_KEY_NUMBERS_TAG).varint(numbersBytes);
+  for (const number of keyNumbers) message.varint(number);
 }

@@ -417,7 +417,7 @@ export function measureConsumed(
 /** The records of a run as items of `ConsumeResponse.records`, in new memory. */
 export function encodeConsumed(run: MeasuredRun): Uint8Array {
   const bytes = new Uint8Array(bufferBytesFor(run));
-  return bytes.subarray(0, writeConsumed(bytes, 0, run));
+  return partOf(bytes, 0, writeConsumed(bytes, 0, run));
 }
 
 /** Bytes of the buffer that {@link writeConsumed} needs: the length of the records in the response, or a bit more. */

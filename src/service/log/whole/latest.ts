@@ -25,6 +25,8 @@ const FIRST_BYTES_MIN = 64 * KIB;
 /** The partitions whose records have exceeded their share are asked again, each for a whole response. */
 const LARGE_PARTS_AT_ONCE = 2;
 
+const NO_RECORD = emptySlice(0, 0);
+
 /** The state of one partition that a look-up has read. */
 export interface PartitionSnapshot {
   readonly partition: number;
@@ -98,6 +100,8 @@ class WholeLookUp {
   readonly #held: HeldRecords;
   /** The newest record so far of each key that may still fit into the response. The list only becomes shorter. */
   readonly #records: (HeldRecord | undefined)[];
+  /** The bytes of all records that were ever held. While these fit into the response, all keys do. */
+  #seenBytes = 0;
   readonly #snapshots: PartitionSnapshot[] = [];
 
   constructor(whole: WholeTopic, request: LatestRequest) {
@@ -119,10 +123,10 @@ class WholeLookUp {
     const large = parts.filter((_, at) => !isDone[at]);
     await forEachOf(large, LARGE_PARTS_AT_ONCE, (part) => this.#read(part, this.#bytesMax));
     const records = this.#records;
-    const slices = records.map((one) => ({
-      ...emptySlice(0, 0),
-      ...(one && { runs: [one], recordCount: 1, byteLength: one.measure.byteLength }),
-    }));
+    const slices = records.map((one) => {
+      if (one === undefined) return NO_RECORD;
+      return { ...NO_RECORD, runs: [one], recordCount: 1, byteLength: one.measure.byteLength };
+    });
     const snapshots = this.#snapshots
       .map((one) => ({ ...one, keyNumbers: this.#remaining(one.keyNumbers) }))
       .filter(({ keyNumbers }) => !topic.isByKey || keyNumbers.length > 0)
@@ -164,7 +168,9 @@ class WholeLookUp {
       if (run === undefined || at >= records.length || !isNewer(run, partition, records[at]))
         continue;
       this.#held.drop(records[at]);
-      records[at] = this.#held.hold(run, 0, partition);
+      const record = this.#held.hold(run, 0, partition);
+      records[at] = record;
+      this.#seenBytes += record.measure.byteLength + PARTITION_FIELD_BYTES;
     }
     this.#shorten(firstUnread);
     const named = whole.topic.isByKey ? asked : [];
@@ -174,6 +180,7 @@ class WholeLookUp {
 
   /** Drops the keys that do not fit into the response, and those from `countMax` on. */
   #shorten(countMax: number): void {
+    if (countMax >= this.#records.length && this.#seenBytes <= this.#bytesMax) return;
     let byteLength = 0;
     const end = this.#records.findIndex((record, at) => {
       byteLength += record ? record.measure.byteLength + PARTITION_FIELD_BYTES : 0;
