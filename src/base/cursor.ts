@@ -39,7 +39,8 @@ const PAIR = /^([0-9a-z]{1,11})(?:_([0-9a-z]{1,11}))?$/;
 
 export function formatCursor(cursor: Cursor): string {
   const { topicId, positions, timeUs, includesOpen, isBeforeSplit } = cursor;
-  const parts = Array.from(positions, (position) => (position ? formatPosition(position) : ""));
+  const parts: string[] = [];
+  for (const position of positions) parts.push(position ? formatPosition(position) : "");
   const marked = isBeforeSplit ? parts.findIndex((part) => part !== "") : -1;
   if (marked >= 0) parts[marked] = `0${parts[marked]}`;
   const time =

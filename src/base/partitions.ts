@@ -26,7 +26,8 @@ export function partitionName(topic: string, partition: number): string {
 
 /** Returns undefined if `name` is not the name of a partition. */
 export function parsePartitionName(name: string): PartitionRef | undefined {
-  const [, topic, partition] = (name.includes(SEPARATOR) && PARTITION_NAME.exec(name)) || [];
+  if (!name.includes(SEPARATOR)) return undefined;
+  const [, topic, partition] = PARTITION_NAME.exec(name) ?? [];
   return topic === undefined ? undefined : { topic, partition: Number(partition) };
 }
 

@@ -18,7 +18,9 @@ const BEFORE_SPLIT = /^c-*0[0-9a-z].*-/;
 const PAIR = /^([0-9a-z]{1,11})(?:_([0-9a-z]{1,11}))?$/;
 export function formatCursor(cursor) {
     const { topicId, positions, timeUs, includesOpen, isBeforeSplit } = cursor;
-    const parts = Array.from(positions, (position) => (position ? formatPosition(position) : ""));
+    const parts = [];
+    for (const position of positions)
+        parts.push(position ? formatPosition(position) : "");
     const marked = isBeforeSplit ? parts.findIndex((part) => part !== "") : -1;
     if (marked >= 0)
         parts[marked] = `0${parts[marked]}`;

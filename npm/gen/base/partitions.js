@@ -16,7 +16,9 @@ export function partitionName(topic, partition) {
 }
 /** Returns undefined if `name` is not the name of a partition. */
 export function parsePartitionName(name) {
-    const [, topic, partition] = (name.includes(SEPARATOR) && PARTITION_NAME.exec(name)) || [];
+    if (!name.includes(SEPARATOR))
+        return undefined;
+    const [, topic, partition] = PARTITION_NAME.exec(name) ?? [];
     return topic === undefined ? undefined : { topic, partition: Number(partition) };
 }
 /** The topic that `name` belongs to: `events` for both `events~3` and `events`. */

@@ -10,7 +10,7 @@ export function copyBytes(source, start, end, target, at) {
     copy.call(source, target, at, start, end);
 }
 /** Up to this size, a copy costs less than a view of an array that has none yet. */
-const COPIED_BYTES_MAX = 256;
+export const COPIED_BYTES_MAX = 256;
 /** Returns `bytes[start, end)` for reading: a copy if the range is small, otherwise a view. The range must exist. */
 export function partOf(bytes, start, end) {
     if (start === 0 && end === bytes.length)

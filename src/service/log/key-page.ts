@@ -1,5 +1,6 @@
 import { spansOf } from "../../base/bytes.ts";
 import { elementAt } from "../../base/errors.ts";
+import { partOf } from "../../platform/copy-bytes.ts";
 import { SEARCH_MS_MAX } from "../../topics/keys/keyed-records.ts";
 import { findKey } from "../../topics/records/key-hash.ts";
 import type { KeySelector, RecordRun } from "../../topics/records/reads.ts";
@@ -119,7 +120,7 @@ export async function listedInstead(
 export function keyOfFirst({ bytes, starts, ends }: RecordRun) {
   const key = { start: 0, end: 0, isDeletion: false };
   findKey(bytes, elementAt(starts, 0), elementAt(ends, 0), key);
-  return { bytes: bytes.subarray(key.start, key.end), isDeletion: key.isDeletion };
+  return { bytes: partOf(bytes, key.start, key.end), isDeletion: key.isDeletion };
 }
 
 export function withoutValues(run: RecordRun): RecordRun {

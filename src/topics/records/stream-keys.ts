@@ -1,6 +1,7 @@
 /* The keys under which a topic keeps the bookkeeping of an HTTP stream (ADR 33). No stream's name has the prefix, so no state has it twice. */
-import { bytesEqual, concat, encodeText } from "../../base/bytes.ts";
+import { concat, encodeText } from "../../base/bytes.ts";
 import { STREAM_STATE_PREFIX } from "../../base/partitions.ts";
+import { partOf } from "../../platform/copy-bytes.ts";
 import { hashOfKey, toNumber } from "./key-hash.ts";
 
 /** Keys have up to 1,024 bytes, also those of this file. */
@@ -21,9 +22,9 @@ const TIMERS = concat([PRODUCERS_PREFIX, encodeText("timer/")]);
 const decoder = new TextDecoder();
 
 function after(prefix: Uint8Array, key: Uint8Array): Uint8Array | undefined {
-  const hasPrefix =
-    key.length > prefix.length && bytesEqual(key.subarray(0, prefix.length), prefix);
-  return hasPrefix ? key.subarray(prefix.length) : undefined;
+  if (key.length <= prefix.length) return undefined;
+  for (let at = 0; at < prefix.length; at += 1) if (key[at] !== prefix[at]) return undefined;
+  return partOf(key, prefix.length, key.length);
 }
 
 export function stateKeyOf(name: Uint8Array): Uint8Array {
