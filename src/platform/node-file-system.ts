@@ -35,7 +35,7 @@ import type {
   OpenOptions,
   ReadDone,
 } from "./file-system.ts";
-import { readCached } from "./page-cache.ts";
+import { CachedPages } from "./page-cache.ts";
 import { IS_DENO } from "./runtime.ts";
 
 /** Magic numbers of btrfs, ZFS and bcachefs in `statfs` of Linux. */
@@ -61,7 +61,7 @@ const CANNOT_SYNC_DIRECTORIES: readonly (string | undefined)[] = [
 ];
 
 /**
- * The adapter for Node.js: a directory on a real disk, accessed through `node:fs`. Every read, write and sync runs in
+ * The adapter for Node.js: a directory on a real disk, accessed through `node:fs`. Everything but `tryRead` runs in
  * the thread pool. The adapters for Bun and Deno extend this class and override its protected methods.
  */
 export class NodeFileSystem implements FileSystem {
@@ -206,6 +206,7 @@ export class NodeFile implements File {
   #isClosed = false;
   /** Resumes a `close` that waits for the operations in flight. */
   #whenIdle: (() => void) | undefined;
+  #cached: CachedPages | "unavailable" | undefined;
 
   constructor(fd: number, options: OpenOptions) {
     this.fd = fd;
@@ -232,7 +233,9 @@ export class NodeFile implements File {
   }
 
   tryRead(target: Uint8Array, start: number, length: number, at: number): boolean {
-    return !this.#isClosed && readCached(this.fd, target, start, length, at);
+    if (this.#isClosed) return false;
+    this.#cached ??= CachedPages.of(this.fd);
+    return this.#cached !== "unavailable" && this.#cached.read(target, start, length, at);
   }
 
   startRead(target: Uint8Array, start: number, length: number, at: number, done: ReadDone): void {

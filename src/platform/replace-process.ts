@@ -1,5 +1,5 @@
 import { accessSync, constants } from "node:fs";
-import { IS_DENO } from "./runtime.ts";
+import { IS_DENO, withoutWarnings } from "./runtime.ts";
 
 /**
  * Starts the runtime again with other arguments. The process keeps its ID and its standard streams.
@@ -7,16 +7,12 @@ import { IS_DENO } from "./runtime.ts";
  */
 export function replaceProcess(args: readonly string[], env: NodeJS.ProcessEnv): void {
   if (IS_DENO || process.platform === "win32") return;
-  const { argv0, emitWarning, execPath } = process;
-  // Node.js warns that the function is experimental.
-  process.emitWarning = () => undefined;
+  const { argv0, execPath } = process;
   try {
     // Node.js aborts if the system call fails, as it would after the runtime has been uninstalled.
     accessSync(execPath, constants.X_OK);
-    process.execve?.(execPath, [argv0, ...args], env);
+    withoutWarnings(() => process.execve?.(execPath, [argv0, ...args], env));
   } catch {
     // The caller continues in this process.
-  } finally {
-    process.emitWarning = emitWarning;
   }
 }

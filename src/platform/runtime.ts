@@ -149,3 +149,14 @@ export class SystemRandom implements Random {
     return new Uint8Array(randomBytes(count));
   }
 }
+
+/** Runs code that uses a function of which Node.js warns that it is experimental. */
+export function withoutWarnings<T>(work: () => T): T {
+  const { emitWarning } = process;
+  process.emitWarning = () => undefined;
+  try {
+    return work();
+  } finally {
+    process.emitWarning = emitWarning;
+  }
+}

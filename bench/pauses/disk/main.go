@@ -6,7 +6,10 @@
 //
 // The files DIR/sync.delay and DIR/read.delay each hold a duration, and may be replaced at any time.
 // Every sync or read of a file below DIR/data first waits that long, independently of other calls,
-// and adds one byte to DIR/sync.count or DIR/read.count.
+// and adds one byte to DIR/sync.count or DIR/read.count. While reads are delayed, those with RWF_NOWAIT fail.
+//
+// DIR/miss.delay and DIR/miss.count apply only to reads near a page that is not in the page cache.
+// Those wait even with RWF_NOWAIT, as readahead does when the disk's queue is full. That needs Linux 6.5.
 //
 // A preloaded library would miss the system calls that Bun makes directly, so a seccomp filter
 // passes them to a second process. That needs root and Linux 5.19.
@@ -29,6 +32,8 @@ import (
 // listenerFD is the descriptor on which the second process receives the calls.
 const listenerFD = 3
 
+const readaheadBytes = 256 << 10
+
 var kinds = map[uint32]string{
 	unix.SYS_FSYNC: "sync", unix.SYS_FDATASYNC: "sync",
 	unix.SYS_PWRITE64: "write", unix.SYS_PWRITEV: "write", unix.SYS_PWRITEV2: "write",
@@ -45,8 +50,9 @@ type notification struct {
 
 // response is the kernel's struct seccomp_notif_resp.
 type response struct {
-	id, _    uint64
-	_, flags uint32
+	id, _ uint64
+	error int32
+	flags uint32
 }
 
 func main() {
@@ -106,14 +112,51 @@ func supervise(dir string) {
 			continue
 		}
 		go func() {
-			if kind := kindOf(call, dir); kind != "" {
-				delay(filepath.Join(dir, kind))
-			}
-			resume := response{id: call.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
+			resume := answer(call, dir)
 			for ioctl(unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&resume)) == unix.EINTR {
 			}
 		}()
 	}
+}
+
+// answer waits for as long as the disk would.
+func answer(call notification, dir string) response {
+	resume := response{id: call.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
+	kind := kindOf(call, dir)
+	if kind == "" {
+		return resume
+	}
+	stem, miss := filepath.Join(dir, kind), filepath.Join(dir, "miss")
+	if kind == "read" && delayOf(miss) > 0 && reachesDisk(call) {
+		delay(miss)
+	}
+	if call.number == unix.SYS_PREADV2 && call.args[5]&unix.RWF_NOWAIT != 0 && delayOf(stem) > 0 {
+		return response{id: call.id, error: -int32(unix.EAGAIN)}
+	}
+	delay(stem)
+	return resume
+}
+
+// reachesDisk reports whether a page is missing between a read's position and the end of its readahead.
+func reachesDisk(call notification) bool {
+	file, err := os.Open(fmt.Sprintf("/proc/%d/fd/%d", call.thread, call.args[0]))
+	if err != nil {
+		return true
+	}
+	defer file.Close()
+	info, err := file.Stat()
+	if err != nil {
+		return true
+	}
+	page := uint64(os.Getpagesize())
+	start := call.args[3] / page * page
+	end := min(start+readaheadBytes, uint64(info.Size()))
+	if end <= start {
+		return false
+	}
+	var pages unix.Cachestat_t
+	err = unix.Cachestat(uint(file.Fd()), &unix.CachestatRange{Off: start, Len: end - start}, &pages, 0)
+	return err != nil || pages.Cache*page < end-start
 }
 
 // kindOf returns "sync", "read", or nothing for a call that does not wait for the disk.
@@ -134,10 +177,19 @@ func kindOf(call notification, dir string) string {
 	return "sync"
 }
 
-func delay(stem string) {
+// delayOf returns a negative duration if none is set.
+func delayOf(stem string) time.Duration {
 	text, _ := os.ReadFile(stem + ".delay")
 	duration, err := time.ParseDuration(string(text))
 	if err != nil {
+		return -1
+	}
+	return duration
+}
+
+func delay(stem string) {
+	duration := delayOf(stem)
+	if duration < 0 {
 		return
 	}
 	if count, err := os.OpenFile(stem+".count", os.O_WRONLY|os.O_APPEND, 0); err == nil {

@@ -1,4 +1,4 @@
-import { writeFileSync } from "node:fs";
+import { statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { ClusterNode } from "./cluster-node.ts";
 
@@ -21,4 +21,15 @@ export function writeDelayedServer(path: string, disk: string, executable: strin
 /** @param duration such as `100ms` or `1h` */
 export function delaySyncs({ place }: ClusterNode, duration: string): void {
   writeFileSync(join(place.dataDir, "sync.delay"), duration);
+}
+
+/**
+ * Stalls every read that would start I/O, including by readahead.
+ * @returns a function that counts the stalled reads
+ */
+export function stallMisses({ place }: ClusterNode): () => number {
+  const counter = join(place.dataDir, "miss.count");
+  writeFileSync(counter, "");
+  writeFileSync(join(place.dataDir, "miss.delay"), "1h");
+  return () => statSync(counter).size;
 }
