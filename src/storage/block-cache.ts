@@ -1,6 +1,6 @@
 /*
- * Keeps small pieces of files that are read repeatedly, because the way through the thread pool costs far more than such a
- * read (ADR 48). Scans and checks of files do not use it.
+ * Keeps small pieces of files that are read repeatedly, above all where their reads need the thread pool
+ * (ADR 48). Scans and checks of files do not use it.
  */
 
 import { RingMember } from "../base/ring.ts";
@@ -14,6 +14,9 @@ const MISS_COUNT_MASK = 0xff;
 
 /** After so many hits, one read goes to the file, so that a loop of reads cannot keep the event loop from its next turn. */
 const HITS_MAX = 256;
+
+/** A miss that the page cache serves costs about this many times less than one in the thread pool. */
+const CHEAP_MISSES_FACTOR = 8;
 
 class Entry<Value> extends RingMember {
   readonly siblings: Map<number, unknown>;
@@ -130,12 +133,14 @@ export class CachedBlocks<Value> {
 
   /**
    * Call it before the file is read.
+   * @param isCheap the page cache is likely to have it. More misses must precede its entry
    * @returns undefined if the value is not worth keeping. Otherwise, a function that keeps it unless {@link clear} was
    *   called meanwhile. The value must have memory of its own
    */
-  noteMiss(key: number): ((value: Value, bytes: number) => void) | undefined {
+  noteMiss(key: number, isCheap = false): ((value: Value, bytes: number) => void) | undefined {
     const count = this.#cache.countMiss(this.#id, key);
-    if (count === 0 || count % this.#missesPerEntry !== 0) return undefined;
+    const missesPerEntry = this.#missesPerEntry * (isCheap ? CHEAP_MISSES_FACTOR : 1);
+    if (count === 0 || count % missesPerEntry !== 0) return undefined;
     this.#entries ??= new Map();
     const entries = this.#entries;
     return (value, bytes) => {

@@ -7,8 +7,12 @@ import { type File, startRead } from "../platform/file-system.ts";
 import type { BatchCache } from "./batches/batch-cache.ts";
 import type { SegmentFile } from "./segment-file.ts";
 
-/** Copying this many bytes from the page cache costs less than another visit to the thread pool. */
+/** Copying this many bytes costs less than another read: one in the thread pool, and one of the page cache. */
 const GAP_BYTES_MAX = 16 * KIB;
+const CACHED_GAP_BYTES_MAX = 4 * KIB;
+
+/** A piece of a cached file stops growing here, so that `File.tryRead` accepts it. */
+const CACHED_PIECE_BYTES_MAX = 128 * KIB;
 
 /** The reads of one plan that are in flight. Their quota may allow fewer. */
 const READS_AT_ONCE = 16;
@@ -20,6 +24,7 @@ const BUFFER_BYTES_MIN = 8 * KIB;
 export class ReadPlan {
   /** The pieces, one after the other. They are valid until {@link release}. */
   bytes: Uint8Array = EMPTY_BYTES;
+  readonly #file: SegmentFile;
   readonly #bytesMax: number;
   /** Of each piece: its bounds in the file, and its place in {@link bytes}. The end falls if its read is short. */
   readonly #starts: number[] = [];
@@ -28,7 +33,8 @@ export class ReadPlan {
   #byteCount = 0;
   #buffer: PooledBuffer | undefined;
 
-  constructor(bytesMax: number) {
+  constructor(file: SegmentFile, bytesMax: number) {
+    this.#file = file;
     this.#bytesMax = bytesMax;
   }
 
@@ -44,7 +50,11 @@ export class ReadPlan {
       const from = Math.min(start, this.#starts[last]!);
       const to = Math.max(end, this.#ends[last]!);
       const addedBytes = to - from - (this.#ends[last]! - this.#starts[last]!);
-      if (addedBytes <= end - start + GAP_BYTES_MAX) {
+      const gapBytes = addedBytes - (end - start);
+      const isNear = this.#file.isCached
+        ? gapBytes <= CACHED_GAP_BYTES_MAX && to - from <= CACHED_PIECE_BYTES_MAX
+        : gapBytes <= GAP_BYTES_MAX;
+      if (isNear) {
         if (addedBytes > bytesLeft) return -1;
         this.#starts[last] = from;
         this.#ends[last] = to;
@@ -60,17 +70,33 @@ export class ReadPlan {
     return last + 1;
   }
 
-  /** What the disk cannot read is left out: see {@link placeOf}. An ordinary read of it reports the cause. */
-  async read(file: SegmentFile, buffers: Pick<BatchCache, "takeBuffer">): Promise<void> {
+  /**
+   * What the disk cannot read is left out: see {@link placeOf}. An ordinary read of it reports the cause.
+   * @returns undefined if it is done already, because the page cache had all pieces
+   */
+  read(buffers: Pick<BatchCache, "takeBuffer">): Promise<void> | undefined {
+    const count = this.#starts.length;
+    if (count === 0) return undefined;
     // Few sizes are reused more often than many.
     const capacity = 2 ** (32 - Math.clz32(this.#byteCount - 1));
     this.#buffer = buffers.takeBuffer(Math.max(capacity, BUFFER_BYTES_MIN));
     this.bytes = this.#buffer?.bytes ?? new Uint8Array(this.#byteCount);
+    const missing: number[] = [];
+    for (let piece = 0; piece < count; piece += 1) {
+      const start = this.#starts[piece]!;
+      const length = this.#ends[piece]! - start;
+      if (!this.#file.tryRead(this.bytes, this.#places[piece]!, length, start)) missing.push(piece);
+    }
+    this.#file.isCached = missing.length < count;
+    return missing.length === 0 ? undefined : this.#readMissing(missing);
+  }
+
+  async #readMissing(pieces: readonly number[]): Promise<void> {
     try {
-      await file.read((opened) => this.#readPieces(opened));
+      await this.#file.read((opened) => this.#readPieces(opened, pieces));
     } catch (error) {
       if (platformCode(error) === undefined) throw error;
-      this.#ends.fill(0);
+      for (const piece of pieces) this.#ends[piece] = 0;
     }
   }
 
@@ -84,13 +110,13 @@ export class ReadPlan {
   }
 
   /** Hot: a promise for each piece would cost more than its read. */
-  #readPieces(file: File): Promise<void> {
-    const count = this.#starts.length;
+  #readPieces(file: File, pieces: readonly number[]): Promise<void> {
+    const count = pieces.length;
     return new Promise((resolve, reject) => {
       let [next, leftCount] = [0, count];
       let failure: unknown;
       const readNext = () => {
-        const piece = next++;
+        const piece = pieces[next++]!;
         const start = this.#starts[piece]!;
         const length = this.#ends[piece]! - start;
         startRead(file, this.bytes, this.#places[piece]!, length, start, (error, readBytes) => {

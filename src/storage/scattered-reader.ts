@@ -58,7 +58,7 @@ interface Round {
 /**
  * Reads the records of a segment at a list of offsets: see `Log.readScattered`.
  *
- * 1. Hot records come from the block cache.
+ * 1. Hot records whose reads need the thread pool come from the block cache.
  * 2. The index gives a stretch of the store for each of the others (`stretches.ts`).
  * 3. A round reads as many stretches as its memory allows, and near ones together (`read-plan.ts`).
  * 4. Each wanted frame is verified. Its checksum covers its offset, so a wrong index cannot yield another record.
@@ -82,7 +82,7 @@ export class ScatteredReader {
 
   /** @param offsets written ones @returns how many of the first ones are done */
   async read(offsets: readonly number[], into: RunBuilder, limits: ScatteredLimits) {
-    const { base, batchCache, store } = this.#segment;
+    const { base, batchCache } = this.#segment;
     let doneCount = 0;
     while (doneCount < offsets.length) {
       const some = offsets.slice(doneCount, doneCount + LOCATED_MAX);
@@ -94,7 +94,8 @@ export class ScatteredReader {
       const sources = cached.map((record) => record ?? stretches[next++]);
       for (let first = 0; first < some.length;) {
         const round = this.#plan(some, sources, first, limits);
-        if (!round.plan.isEmpty) await round.plan.read(store, batchCache);
+        const reading = round.plan.read(batchCache);
+        if (reading !== undefined) await reading;
         const count = this.#take(some, sources, first, round, into);
         round.plan.release();
         first += count;
@@ -114,8 +115,8 @@ export class ScatteredReader {
     first: number,
     { pieceBytesMax, endsAtBatch }: ScatteredLimits,
   ): Round {
-    const { base, batchCache, written } = this.#segment;
-    const round: Round = { plan: new ReadPlan(pieceBytesMax), pieces: [], keeps: [] };
+    const { base, batchCache, store, written } = this.#segment;
+    const round: Round = { plan: new ReadPlan(store, pieceBytesMax), pieces: [], keeps: [] };
     const ratio = (written.batches?.decodedBytes ?? written.bytes) / written.bytes;
     let decodedBytesLeft = DECODED_FACTOR * pieceBytesMax;
     let previous: Stretch | undefined;
@@ -137,9 +138,11 @@ export class ScatteredReader {
         if (piece === -1) break;
         if (!isDecoded) decodedBytesLeft -= ratio * (source.end - source.start);
       }
-      // A record that is read together with its predecessor costs less than its entry in the cache.
+      // A record that is in the page cache, or is read together with its predecessor, costs less than its entry in the cache.
       const isAlone = piece !== NO_PIECE && piece !== round.pieces.at(-1) && !source.mayBeBatch;
-      round.keeps.push(isAlone ? this.#records.noteMiss(offsets[at]! - base) : undefined);
+      round.keeps.push(
+        isAlone && !store.isCached ? this.#records.noteMiss(offsets[at]! - base) : undefined,
+      );
       round.pieces.push(piece);
       previous = source;
     }

@@ -19,6 +19,8 @@ interface Opened {
  */
 export class SegmentFile {
   readonly path: string;
+  /** Whether the last `ReadPlan` found anything in the page cache. It predicts what the next read will cost. */
+  isCached = false;
   readonly #fs: FileSystem;
   #reader: Opened | undefined;
   #writer: Opened | undefined;

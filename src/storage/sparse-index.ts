@@ -96,7 +96,7 @@ export class SparseIndex {
   ): Promise<Stretch[]> {
     if (this.#corrections.length > 0) return [];
     const entryCount = size.batches?.frames ?? this.#fileEntryCount ?? (await this.#countEntries());
-    const plan = new ReadPlan(bytesMax);
+    const plan = new ReadPlan(this.#file, bytesMax);
     const blocks: PlannedBlock[] = [];
     for (const offset of offsets) {
       const finding = this.#findBlock(offset, entryCount);
@@ -106,7 +106,8 @@ export class SparseIndex {
       if (block === undefined) break;
       blocks.push(block);
     }
-    if (!plan.isEmpty) await plan.read(this.#file, buffers);
+    const reading = plan.read(buffers);
+    if (reading !== undefined) await reading;
     const stretches: Stretch[] = [];
     for (const block of blocks) {
       block.view ??= viewOfBlock(block, plan);
@@ -136,7 +137,8 @@ export class SparseIndex {
     if (end <= start) return undefined;
     const view = this.#knownBlock(number, end - start, "cache");
     const piece = view === undefined ? plan.add(start, end) : 0;
-    const keep = view === undefined ? this.#hotBlocks.noteMiss(number) : undefined;
+    const keep =
+      view === undefined ? this.#hotBlocks.noteMiss(number, this.#file.isCached) : undefined;
     return piece < 0 ? undefined : { number, start, end, piece, keep, view };
   }
 

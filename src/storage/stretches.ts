@@ -31,6 +31,8 @@ export interface StretchFinder {
 /** The index entries of which one {@link Summary} is made. */
 const SUMMARY_RECORDS = 1_024;
 const STRETCH_BYTES = 2 * KIB;
+/** Without the way through the thread pool, the size of a read is a large part of its cost. */
+const CACHED_STRETCH_BYTES = 512;
 
 const MISSES_PER_SUMMARY = 2;
 
@@ -38,7 +40,7 @@ const MISSES_PER_SUMMARY = 2;
  * Pairs of a record's number and its position. They divide a part of the store into stretches, each of a single frame or
  * of at most {@link STRETCH_BYTES}. The last pair is the end.
  */
-type Summary = Float64Array;
+type Summary = readonly number[];
 
 interface DenseSegment extends SegmentParts {
   readonly written: StoreSize;
@@ -72,7 +74,7 @@ export class DenseStretchFinder implements StretchFinder {
   }
 
   find(offsets: readonly number[], bytesMax: number): Stretch[] | Promise<Stretch[]> {
-    const { base, written } = this.#segment;
+    const { base, batchCache, index, written } = this.#segment;
     const found: (Stretch | Entries)[] = [];
     let plan: ReadPlan | undefined;
     let [part, summary] = [-1, undefined as Summary | undefined];
@@ -86,27 +88,29 @@ export class DenseStretchFinder implements StretchFinder {
       }
       const stretch = summary && this.#stretchOf(summary, record);
       if (stretch === undefined && (isNewPart || entries?.keep === undefined)) {
-        const keep = isNewPart ? this.#summaries.noteMiss(part) : undefined;
+        const keep = isNewPart ? this.#summaries.noteMiss(part, index.isCached) : undefined;
         const first = keep ? part * SUMMARY_RECORDS : record;
         const count = keep ? Math.min(SUMMARY_RECORDS, written.records - first) : 1;
-        plan ??= new ReadPlan(bytesMax);
+        plan ??= new ReadPlan(index, bytesMax);
         const piece = plan.add(first * ENTRY_BYTES, endOfEntries(first + count, written));
         if (piece < 0) break;
         entries = { first, count, piece, keep };
       } else if (isNewPart) entries = undefined;
       found.push(stretch ?? entries!);
     }
-    return plan === undefined ? (found as Stretch[]) : this.#read(offsets, found, plan, written);
+    if (plan === undefined) return found as Stretch[];
+    const take = () => this.#take(offsets, found, plan, written);
+    return plan.read(batchCache)?.then(take) ?? take();
   }
 
-  async #read(
+  #take(
     offsets: readonly number[],
     found: readonly (Stretch | Entries)[],
     plan: ReadPlan,
     size: StoreSize,
-  ): Promise<Stretch[]> {
-    const { base, batchCache, index } = this.#segment;
-    await plan.read(index, batchCache);
+  ): Stretch[] {
+    const { base, index, store } = this.#segment;
+    const stretchBytes = store.isCached ? CACHED_STRETCH_BYTES : STRETCH_BYTES;
     const view = new DataView(plan.bytes.buffer, plan.bytes.byteOffset, plan.bytes.length);
     const stretches: Stretch[] = [];
     for (const one of found) {
@@ -118,8 +122,10 @@ export class DenseStretchFinder implements StretchFinder {
       if (one.summary === undefined) {
         const place = plan.placeOf(piece, first * ENTRY_BYTES, endOfEntries(first + count, size));
         if (place < 0) break;
-        one.summary = summarize(index.positionsIn(view, place, first, count, size), first);
-        keep?.(one.summary, one.summary.byteLength);
+        const positions = index.positionsIn(view, place, first, count, size);
+        one.summary = summarize(positions, first, stretchBytes);
+        // The copy has no spare capacity.
+        keep?.(one.summary.slice(), Float64Array.BYTES_PER_ELEMENT * one.summary.length);
       }
       const stretch = this.#stretchOf(one.summary, offsets[stretches.length]! - base);
       if (stretch === undefined) break;
@@ -145,13 +151,13 @@ function endOfEntries(next: number, { records }: StoreSize): number {
 }
 
 /** @param positions those of the records from `first` on */
-function summarize(positions: Float64Array, first: number): Summary {
+function summarize(positions: Float64Array, first: number, stretchBytes: number): Summary {
   const pairs: number[] = [];
   let start = Number.NEGATIVE_INFINITY;
   for (let at = 0; at < positions.length; at += 1) {
-    if (at + 1 < positions.length && positions[at + 1]! - start <= STRETCH_BYTES) continue;
+    if (at + 1 < positions.length && positions[at + 1]! - start <= stretchBytes) continue;
     start = positions[at]!;
     pairs.push(first + at, start);
   }
-  return new Float64Array(pairs);
+  return pairs;
 }

@@ -16,6 +16,8 @@ const bodyOf = (offset: number) =>
 
 async function openLog(count: number, blockCache = new BlockCache(() => MIB)) {
   const fs = new SimFileSystem(makeRandom(1));
+  // The block cache admits records only if their reads need the thread pool.
+  fs.hitChance = 0;
   const log = await Log.openAt(checkedOptions(fs, { blockCache }), { segments: [] });
   const append = async (bodies: readonly string[]) => {
     appendBodies(log, bodies.map(utf8));
@@ -63,6 +65,29 @@ test("a hot record takes no read, and another takes one if its part of the index
   assert.deepEqual(await costsOf(1_024, 1_025, 1_099), [2, 2, 1]);
   await append([1_100, 1_101, 1_102].map(bodyOf));
   assert.deepEqual(await costsOf(1_100, 1_101, 1_102), [2, 2, 1]);
+});
+
+test("a record in the page cache takes small reads, and no memory of the block cache", async () => {
+  const { fs, blockCache, costsOf } = await openLog(1_100);
+  fs.hitChance = 1;
+  assert.deepEqual((await costsOf(...new Array(20).fill(20))).slice(-6), [2, 2, 1, 1, 1, 1]);
+  const [cachedBytes, readBytes] = [blockCache.bytes, fs.readBytes];
+  assert.deepEqual(await costsOf(5, 5, 5, 5), [1, 1, 1, 1]);
+  assert.ok(fs.readBytes - readBytes <= 4 * 512);
+  assert.equal(blockCache.bytes, cachedBytes);
+});
+
+test("a list of offsets is complete when the page cache has only some of them", async () => {
+  const { fs, log } = await openLog(5_000);
+  fs.hitChance = 0.5;
+  for (let first = 0; first < 20; first += 1) {
+    const offsets = Array.from({ length: 12 }, (_, at) => first + 400 * at);
+    const into = new RunBuilder(offsets.length, MIB);
+    assert.equal(await log.readScattered(offsets, into), offsets.length);
+    const { bytes, starts, ends } = into.finish(5_000);
+    const bodies = offsets.map((_, at) => text(bytes.subarray(starts[at], ends[at])));
+    assert.deepEqual(bodies, offsets.map(bodyOf));
+  }
 });
 
 test("a compacted segment keeps the hot blocks of its index", async () => {

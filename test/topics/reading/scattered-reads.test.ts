@@ -75,7 +75,8 @@ async function numberedTopic() {
 }
 
 test("the last records of many keys take one read of the store", async (t) => {
-  const { topic } = await numberedTopic();
+  const { fs, topic } = await numberedTopic();
+  fs.hitChance = 0;
   await topic.ofKey("absent").readRun(0, { recordsMax: 1, bytesMax: 1 });
   const offsets = Array.from({ length: 50 }, (_, at) => 200 - 3 * at);
   const reads = t.mock.method(Store.prototype, "read");
