@@ -7,15 +7,21 @@ import { BUN } from "./runtime.ts";
 /** Interval of the checks. */
 const INTERVAL_MS = 100;
 
-/** A collection is requested when the process has grown by this many bytes since the last one. */
-const GROWTH_BYTES_MAX = 32 * MIB;
+/**
+ * A collection is requested when the process has grown, since the last one, by this part of the memory that it has left,
+ * within the following bounds.
+ */
+const GROWTH_PART = 1 / 16;
+const GROWTH_BYTES_MIN = 32 * MIB;
+const GROWTH_BYTES_MAX = 128 * MIB;
 
-/** A synchronous collection runs when the process has grown by this many bytes despite the concurrent ones. */
-const WAITED_GROWTH_BYTES_MAX = 64 * MIB;
+/** A synchronous collection runs when the process has grown this many times as much despite the concurrent ones. */
+const WAITED_GROWTH_FACTOR = 2;
 
 /**
  * Growth that is older than this does not count toward it, unless memory is tight. Caches and old garbage cause such slow
- * growth under a steady load, and the runtime's own full collections keep up with it.
+ * growth under a steady load, and the runtime's own full collections keep up with it. After this time, the least growth
+ * also suffices for a concurrent collection, so that a process which has become idle does not keep its garbage.
  */
 const GROWTH_MS_MAX = 5_000;
 
@@ -68,6 +74,7 @@ export function relieveMemory(
   let waitedBytes = askedBytes;
   /** When the growth from `waitedBytes` began. */
   let sinceMs = clock.monotonicMs();
+  let askedMs = sinceMs;
   let isTight = false;
   const isPressed = (bytes: number) =>
     bytes > URGENT_PART * limitBytes ||
@@ -80,12 +87,14 @@ export function relieveMemory(
     if (bytes <= waitedBytes || (!isTight && nowMs - sinceMs > GROWTH_MS_MAX))
       [waitedBytes, sinceMs] = [bytes, nowMs];
     const grownBytes = bytes - waitedBytes;
+    const growthBytesMax = growthWithin(limitBytes - bytes);
+    const askedGrowthBytesMax = nowMs - askedMs > GROWTH_MS_MAX ? GROWTH_BYTES_MIN : growthBytesMax;
     const waits =
-      grownBytes >= WAITED_GROWTH_BYTES_MAX ||
+      grownBytes >= WAITED_GROWTH_FACTOR * growthBytesMax ||
       (isTight && grownBytes >= TIGHT_GROWTH_BYTES_MAX && isPressed(bytes));
-    if (waits || bytes - askedBytes >= GROWTH_BYTES_MAX) {
+    if (waits || bytes - askedBytes >= askedGrowthBytesMax) {
       collect(waits);
-      askedBytes = source.rssBytes();
+      [askedBytes, askedMs] = [source.rssBytes(), nowMs];
       if (waits) [waitedBytes, sinceMs] = [askedBytes, nowMs];
     }
     ceiling?.update(waits);
@@ -110,6 +119,12 @@ export function relieveMemory(
     cancel();
     endWatch();
   };
+}
+
+/** An unknown limit counts as a small one. */
+function growthWithin(leftBytes: number): number {
+  if (!Number.isFinite(leftBytes)) return GROWTH_BYTES_MIN;
+  return Math.min(GROWTH_BYTES_MAX, Math.max(GROWTH_BYTES_MIN, GROWTH_PART * leftBytes));
 }
 
 function runtimeMemory(): MemorySource {

@@ -108,6 +108,25 @@ test("when garbage comes faster than it goes, a collection is waited for", async
   end();
 });
 
+test("a large limit allows more garbage under load, but not in an idle process", async (t) => {
+  const collectionsWith = async (limitMib: number) => {
+    const clock = new SimClock();
+    const { memory, source } = fakeProcess();
+    t.after(relieveMemory(clock, source, limitMib * MIB));
+    for (let step = 0; step < 95; step += 1) {
+      memory.rss += 16 * MIB;
+      await clock.advance(100);
+    }
+    const { collections } = memory;
+    await clock.advance(6_000);
+    assert.ok(memory.rss < memory.needed + 32 * MIB);
+    return collections;
+  };
+  assert.equal(await collectionsWith(256), 47);
+  assert.equal(await collectionsWith(1_024), 23);
+  assert.equal(await collectionsWith(16_384), 11);
+});
+
 test("near its memory limit a process is collected after little growth, and synchronously", async () => {
   const clock = new SimClock();
   const { memory, source } = fakeProcess();
