@@ -18,6 +18,8 @@ import { type InstalledSystem, NATS, proglogSystem, type System } from "../compa
 import { methodOf } from "../compare/tables.ts";
 import { withBench } from "../rpc/bench-directory.ts";
 import { EXPIRY_CONFIGURATIONS, EXPIRY_ROWS, measureExpiry } from "./expiry.ts";
+import { describeLibraries, LIBRARY_ROWS, measureLibraries } from "./libraries.ts";
+import { LIBRARIES_PATH, libraryTableOf } from "./library-report.ts";
 import {
   CONFIGURATIONS,
   measurePrefixes,
@@ -42,6 +44,7 @@ import {
 
 const ROWS_BY_PART = new Map([
   ["look-ups", LOOK_UP_ROWS],
+  ["libraries", LIBRARY_ROWS],
   ["cluster", ["cluster"]],
   ["prefixes", PREFIX_ROWS],
   ["expiry", EXPIRY_ROWS],
@@ -49,9 +52,9 @@ const ROWS_BY_PART = new Map([
 
 const USAGE = `Usage: npm run bench -- keys [OPTIONS]
 
-Measures look-ups by key, reads by prefix and expiry, in about 70 minutes. It needs Linux, Go, and 12 GB of memory.
+Measures look-ups by key, reads by prefix and expiry, in about 75 minutes. It needs Linux, Go, Python, and 12 GB of memory.
 
-  --parts LIST            look-ups,cluster,prefixes,expiry
+  --parts LIST            look-ups,libraries,cluster,prefixes,expiry
   --rows LIST             only these rows of the parts (default all)
   --systems LIST          proglog,proglog-default,nats; proglog has 256 MiB, and proglog-default, which
                           takes part only in the look-ups, has the default memory limit
@@ -77,7 +80,7 @@ ${[...ROWS_BY_PART].map(([part, rows]) => `  ${part.padEnd(24)}${rows}`).join("\
 function parseOptions() {
   return parseArgs({
     options: {
-      parts: { type: "string", default: "look-ups,cluster,prefixes,expiry" },
+      parts: { type: "string", default: "look-ups,libraries,cluster,prefixes,expiry" },
       rows: { type: "string" },
       systems: { type: "string", default: "proglog,proglog-default,nats" },
       millions: { type: "string", default: "1,10,100" },
@@ -196,6 +199,14 @@ async function main(options: Options): Promise<void> {
         ? [`The three servers begin with ${formatNumber(clusterCount)} keys`]
         : [];
     report(RESULTS_PATH, resultsOf(ofKeys, systems, notes), tablesOf);
+    if (hasAny(LIBRARY_ROWS)) {
+      const limited = systems.filter((system) => !hasDefaultLimit(system));
+      // The libraries refuse the servers of earlier releases.
+      const current = limited.filter(({ name }) => name !== BASELINE);
+      const ofLibraries = await measureLibraries(plan, casesOf(current, "1"));
+      const results = resultsOf(ofLibraries, current, [describeLibraries()]);
+      report(LIBRARIES_PATH, results, libraryTableOf);
+    }
     const ofPrefixes = hasAny(PREFIX_ROWS) ? await measurePrefixes(plan, prefixCases) : [];
     report(PREFIXES_PATH, resultsOf(ofPrefixes, prefixSystems, []), prefixTablesOf);
     const expiring = prefixSystems.map((one) => ({

@@ -44,12 +44,8 @@ async function fill(deployment: Deployment, keyCount: number, addr: string): Pro
   await whenIdle(deployment);
 }
 
-/** Each system and number of keys has a server of its own. They take turns. */
-export async function measureLookUps(
-  plan: Plan,
-  cases: readonly Case[],
-  connections: readonly (typeof CONNECTIONS)[number][],
-): Promise<Measurement[]> {
+/** Starts a server for each case, and appends its keys. */
+export async function startFilled(plan: Plan, cases: readonly Case[]) {
   const filled: { deployment: Deployment; keyCount: number }[] = [];
   for (const { system, count: keyCount } of cases) {
     process.stderr.write(`Loading ${keyCount} keys into ${system.title}\n`);
@@ -64,6 +60,16 @@ export async function measureLookUps(
     const { system } = deployment;
     if (system.client === "proglog") await deployment.restart((addr) => whenServing(system, addr));
   }
+  return filled;
+}
+
+/** Each system and number of keys has a server of its own. They take turns. */
+export async function measureLookUps(
+  plan: Plan,
+  cases: readonly Case[],
+  connections: readonly (typeof CONNECTIONS)[number][],
+): Promise<Measurement[]> {
+  const filled = await startFilled(plan, cases);
   const samples = new Samples();
   const workloads = LOOK_UP_ROWS.filter((row) => plan.rows.includes(row))
     .flatMap((row) => (row === "many" ? [row, "pipelined"] : [row]))

@@ -43,7 +43,7 @@ func Repeat(ctx context.Context, inflight int, servers Processes, next Step) err
 }
 
 // RepeatEach repeats the steps concurrently until they end, and prints their rate and the CPU time
-// of the servers as JSON.
+// of the servers and of this process as JSON.
 func RepeatEach(ctx context.Context, servers Processes, steps []Step) error {
 	cpuBefore, err := servers.CPUSeconds()
 	if err != nil {
@@ -52,7 +52,7 @@ func RepeatEach(ctx context.Context, servers Processes, steps []Step) error {
 	var total atomic.Int64
 	var callers sync.WaitGroup
 	failures := make([]error, len(steps))
-	start := time.Now()
+	start, ownBefore := time.Now(), CPUSeconds()
 	for caller, next := range steps {
 		callers.Go(func() {
 			for count := 1; count > 0 && failures[caller] == nil; {
@@ -70,5 +70,6 @@ func RepeatEach(ctx context.Context, servers Processes, steps []Step) error {
 	count := float64(total.Load())
 	return json.NewEncoder(os.Stdout).Encode(map[string]float64{
 		"count": count, "perSecond": count / seconds, "serverUs": 1e6 * (cpuAfter - cpuBefore) / count,
+		"clientUs": 1e6 * (CPUSeconds() - ownBefore) / count,
 	})
 }

@@ -39,6 +39,7 @@ type options struct {
 	mode       string
 	size       int
 	isSeparate bool
+	isLibrary  bool
 }
 
 func main() {
@@ -46,12 +47,16 @@ func main() {
 	flag.StringVar(&o.mode, "mode", "present", "append; look up a key that is present, hot or absent; or look up 100 keys in one call (many) or, with nats, in 100 (pipelined)")
 	flag.IntVar(&o.size, "size", 16, "bytes per value (append)")
 	flag.BoolVar(&o.isSeparate, "separate", false, "a connection for each call in flight, instead of one for all (look-ups)")
+	flag.BoolVar(&o.isLibrary, "library", false, "look up single keys through the Go library of proglog, instead of gRPC")
 	driver.Main(&o.Options, func(ctx context.Context) error { return run(ctx, o) })
 }
 
 func open(ctx context.Context, o options) (store, error) {
 	if o.System == "nats" {
 		return openNats(ctx, o)
+	}
+	if o.isLibrary {
+		return openLibrary(o)
 	}
 	return openProglog(o)
 }
