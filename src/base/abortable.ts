@@ -1,4 +1,5 @@
 import type { ProglogError } from "./errors.ts";
+import { RingMember } from "./ring.ts";
 
 /**
  * An operation that may be aborted, such as a call. Unlike an AbortSignal it costs nothing until a
@@ -33,9 +34,19 @@ export function abortableOf(signal: AbortSignal): Abortable {
   return source;
 }
 
+class Subscription extends RingMember {
+  readonly listener: (() => void) | undefined;
+
+  constructor(listener?: () => void) {
+    super();
+    this.listener = listener;
+  }
+}
+
 /** An {@link Abortable} that its owner aborts. */
 export class AbortSource implements Abortable {
-  readonly #listeners = new Set<() => void>();
+  /** The end of the ring of listeners. A `Set` would keep finished calls in memory: see `IndexedSet`. */
+  readonly #end = new Subscription();
   #reason: ProglogError | undefined;
 
   get reason(): ProglogError | undefined {
@@ -43,17 +54,21 @@ export class AbortSource implements Abortable {
   }
 
   whenAborted(listener: () => void): () => void {
-    if (this.#reason === undefined) this.#listeners.add(listener);
+    const subscription = new Subscription(listener);
+    if (this.#reason === undefined) subscription.linkBefore(this.#end);
     else listener();
-    return () => this.#listeners.delete(listener);
+    return () => subscription.unlink();
   }
 
   /** Does nothing when it was aborted before. */
   abort(reason: ProglogError): void {
     if (this.#reason !== undefined) return;
     this.#reason = reason;
-    const listeners = [...this.#listeners];
-    this.#listeners.clear();
-    for (const listener of listeners) listener();
+    const subscriptions: Subscription[] = [];
+    for (let oldest = this.#end.newer; oldest !== this.#end; oldest = this.#end.newer) {
+      oldest.unlink();
+      subscriptions.push(oldest);
+    }
+    for (const { listener } of subscriptions) listener?.();
   }
 }

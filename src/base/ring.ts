@@ -8,9 +8,13 @@ export class RingMember {
   older: this = this;
   newer: this = this;
 
+  /** Does nothing if the member is not linked. */
   unlink(): void {
     this.older.newer = this.newer;
     this.newer.older = this.older;
+    // A former member in the old generation would otherwise keep its successors in memory, and they theirs.
+    this.older = this;
+    this.newer = this;
   }
 
   /** The member must be new or unlinked. */

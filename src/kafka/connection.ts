@@ -78,8 +78,8 @@ export class KafkaConnection implements Session {
   readonly #closed = new AbortSource();
   /** Counts what has arrived for later requests, the order of fetched partitions, and the share session. */
   readonly #hold: ConnectionHold;
-  /** The requests that have been read and not answered, oldest first. */
-  readonly #inFlight = new Set<KafkaCall>();
+  /** The requests that have been read and not answered, oldest first. A `Set` would keep finished ones in memory: see `IndexedSet`. */
+  readonly #inFlight: KafkaCall[] = [];
   /** Woken when a request in flight has ended. */
   readonly #progress = new Wakeup();
   /** Woken when a response has been sent. */
@@ -189,7 +189,7 @@ export class KafkaConnection implements Session {
     call.onOrdered = ordered.resolve;
     this.#current = call;
     const response = this.#serve(api, call, new RequestBody(this.#input, call, size - API_BYTES));
-    this.#inFlight.add(call);
+    this.#inFlight.push(call);
     this.#answered = this.#answered.then(async () => this.#answer(call, await response));
     await (api.isPipelined ? ordered.promise : this.#answered);
     this.#current = undefined;
@@ -209,9 +209,9 @@ export class KafkaConnection implements Session {
 
   /** A request that exceeded a budget would close the connection, so it waits for earlier ones while memory is short. */
   #hasRoomFor({ isPipelined }: Api, size: number): boolean {
-    if (this.#inFlight.size === 0) return true;
+    if (this.#inFlight.length === 0) return true;
     const { pipelineBatchesMax, pipelineBytesMax } = this.#host.server.limits;
-    if (!isPipelined || this.#inFlight.size >= pipelineBatchesMax) return false;
+    if (!isPipelined || this.#inFlight.length >= pipelineBatchesMax) return false;
     let bytes = size;
     for (const { budgets, heldBytes, refusal } of this.#inFlight) {
       if (refusal !== undefined || budgets.body?.hasSpareRoom(size) !== true) return false;
@@ -301,8 +301,7 @@ export class KafkaConnection implements Session {
 
   /** @param frame undefined if the request has failed, after which the client would mistake every later response */
   async #answer(call: KafkaCall, frame: readonly Uint8Array[] | undefined): Promise<void> {
-    const [oldest] = this.#inFlight;
-    assert(oldest === call, "A response would overtake that of an earlier request");
+    assert(this.#inFlight[0] === call, "A response would overtake that of an earlier request");
     let isSent = false;
     if (frame === undefined) this.#endResponses();
     else {
@@ -313,7 +312,7 @@ export class KafkaConnection implements Session {
     if (!isSent) call.onUnsent?.();
     else if (call.method !== "kafka/ApiVersions") this.#hasServed = true;
     call.close();
-    this.#inFlight.delete(call);
+    this.#inFlight.shift();
     this.#progress.wake();
   }
 

@@ -32,6 +32,7 @@ const PLACES_MAX = 4;
 
 /** The run that readers at one offset got. */
 interface Place {
+  readonly offset: number;
   readonly run: RecordRun;
   /** Its memory in addition to that of the blocks. */
   readonly bytes: number;
@@ -84,8 +85,8 @@ export class RecentRecords {
   /** Oldest first. */
   readonly #blocks: RecentBlock[] = [];
   #bytes = 0;
-  /** By offset. */
-  readonly #places = new Map<number, Place>();
+  /** Oldest first. A `Map` would keep the runs of earlier reads in memory: see `IndexedSet`. */
+  #places: Place[] = [];
 
   /** @param bytesMax of this topic; its last entry is kept whatever its size, if the memory has room */
   constructor(memory: RecentRecordsMemory, bytesMax: number) {
@@ -106,7 +107,7 @@ export class RecentRecords {
   /** The entry's frames must follow those of the last one. */
   add(batch: EncodedBatch, appendTimeUs: number): void {
     // A small run no longer reaches to the end, so the next reader at its offset gets a new one.
-    for (const [offset, { run }] of this.#places) if (!isLarge(run)) this.#forgetPlace(offset);
+    if (this.#places.length > 0) this.#keepPlaces(({ run }) => isLarge(run));
     const bytes = this.#store(batch, appendTimeUs);
     this.#bytes += bytes;
     while (this.#bytes > this.#bytesMax && this.#blocks.length > 1) this.dropOldest();
@@ -141,7 +142,7 @@ export class RecentRecords {
     if (oldest === undefined) return false;
     this.#gaveBack(oldest.memoryBytes);
     const end = endOf(oldest);
-    for (const offset of this.#places.keys()) if (offset < end) this.#forgetPlace(offset);
+    if (this.#places.length > 0) this.#keepPlaces(({ offset }) => offset >= end);
     oldest.release();
     return true;
   }
@@ -219,16 +220,12 @@ export class RecentRecords {
   }
 
   #placeAt(offset: number): Place | undefined {
-    const known = this.#places.get(offset);
-    if (known !== undefined) return known;
+    for (const known of this.#places) if (known.offset === offset) return known;
     const first = this.#find(offset);
     if (first < 0) return undefined;
     const made = this.#makePlace(first, offset);
-    if (this.#places.size >= PLACES_MAX) {
-      const [oldest] = this.#places.keys();
-      if (oldest !== undefined) this.#forgetPlace(oldest);
-    }
-    this.#places.set(offset, made);
+    if (this.#places.length >= PLACES_MAX) this.#gaveBack(this.#places.shift()!.bytes);
+    this.#places.push(made);
     this.#bytes += made.bytes;
     this.#memory.took(this, made.bytes);
     return made;
@@ -255,12 +252,15 @@ export class RecentRecords {
     }
     const run = runOf(blocks, offset);
     const copiedBytes = blocks.length === 1 ? 0 : run.bytes.length;
-    return { run, bytes: copiedBytes + run.count * RUN_RECORD_BYTES, cut: undefined };
+    return { offset, run, bytes: copiedBytes + run.count * RUN_RECORD_BYTES, cut: undefined };
   }
 
-  #forgetPlace(offset: number): void {
-    this.#gaveBack(this.#places.get(offset)?.bytes ?? 0);
-    this.#places.delete(offset);
+  #keepPlaces(isKept: (place: Place) => boolean): void {
+    const kept: Place[] = [];
+    for (const place of this.#places)
+      if (isKept(place)) kept.push(place);
+      else this.#gaveBack(place.bytes);
+    this.#places = kept;
   }
 
   #gaveBack(bytes: number): void {
