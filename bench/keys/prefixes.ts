@@ -27,7 +27,7 @@ export const CONFIGURATIONS: Readonly<Record<string, string>> = {
   nats: "File storage, a subject for each key, batched direct gets, and an ordered consumer for each tail",
 };
 
-const READ_ROWS = ["last", "list"];
+const READ_ROWS = ["last", "list", "sorted"];
 const APPEND_ROWS = ["prefixed", "erasing", "tails"];
 export const PREFIX_ROWS = [...READ_ROWS, "histories", ...APPEND_ROWS, "ids", "erase"];
 

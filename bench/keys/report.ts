@@ -109,7 +109,11 @@ export function prefixTablesOf(results: Results): string {
   const size = (count: number) => `${millions(count)} records`;
   const tables = [
     ["The last 100 records of a prefix", READ_COLUMNS, { last: size }],
-    ["The list of a prefix", READ_COLUMNS, { list: size }],
+    [
+      "The list of a prefix",
+      READ_COLUMNS,
+      { list: size, sorted: (count: number) => `${size(count)}, in the order of the keys` },
+    ],
     [
       "Long histories",
       HISTORY_COLUMNS,

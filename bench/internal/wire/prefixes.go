@@ -17,9 +17,11 @@ const (
 	fieldResumeOffset  = 2    // ConsumeResponse
 	fieldKeyPrefix     = 2    // ListKeysRequest
 	fieldPageToken     = 4    // ListKeysRequest
+	fieldKeyOrder      = 12   // ListKeysRequest
 	fieldNextPageToken = 5    // ListKeysResponse
 
-	newestFirst = 2
+	newestFirst   = 2
+	ascendingKeys = 2
 )
 
 // AppendTombstone adds a tombstone to a ProduceRequest.
@@ -68,6 +70,11 @@ func PrefixTailRequest(topic string, prefix []byte) []byte {
 func ListKeysRequest(topic string, prefix, token []byte) []byte {
 	request := AppendBytes(AppendBytes(nil, fieldTopic, []byte(topic)), fieldKeyPrefix, prefix)
 	return AppendBytes(request, fieldPageToken, token)
+}
+
+// InKeyOrder makes a ListKeysRequest ask for the keys in ascending order.
+func InKeyOrder(request []byte) []byte {
+	return AppendNumber(request, fieldKeyOrder, ascendingKeys)
 }
 
 // NextPageToken is that of a ListKeysResponse.

@@ -75,7 +75,7 @@ func (o options) keyOf(record int) key {
 
 func main() {
 	var o options
-	flag.StringVar(&o.mode, "mode", "last", "append, last, list or erase; histories, and then shallow, deep or long; ids or repeat; timed or expired")
+	flag.StringVar(&o.mode, "mode", "last", "append, last, list, sorted (a list in the order of the keys) or erase; histories, and then shallow, deep or long; ids or repeat; timed or expired")
 	flag.IntVar(&o.prefixes, "prefixes", 1, "the number of prefixes")
 	flag.IntVar(&o.tails, "tails", 0, "tails of other prefixes that wait meanwhile (append)")
 	flag.DurationVar(&o.ttl, "ttl", 0, "the time to live (timed)")
@@ -116,7 +116,7 @@ func run(ctx context.Context, o options) error {
 		return measure.Repeat(ctx, o.Inflight, o.Pids, reading(o, count, func(ctx context.Context, prefix int, visit func([]byte)) error {
 			return s.last(ctx, prefix, count, visit)
 		}))
-	case "list":
+	case "list", "sorted":
 		return measure.Repeat(ctx, o.Inflight, o.Pids, reading(o, keysPerPrefix, s.list))
 	case "erase":
 		return measure.Repeat(ctx, 1, o.Pids, measure.Batches(1, 1, func(ctx context.Context, _, _ int) error {

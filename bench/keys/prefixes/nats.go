@@ -51,6 +51,7 @@ func (s *natsStore) last(ctx context.Context, prefix, count int, visit func([]by
 	return s.direct.Batch(ctx, fmt.Appendf(nil, `{"seq":1,"next_by_subj":%q,"batch":%d}`, s.filterOf(prefix), count), visit)
 }
 
+// list also serves the mode "sorted", because JetStream has only the order of the records.
 func (s *natsStore) list(ctx context.Context, prefix int, visit func([]byte)) error {
 	return s.direct.Batch(ctx, fmt.Appendf(nil, `{"multi_last":[%q]}`, s.filterOf(prefix)), visit)
 }

@@ -55,6 +55,9 @@ func (s *proglogStore) list(ctx context.Context, prefix int, visit func([]byte))
 	var token []byte
 	for isFirst := true; err == nil && (isFirst || len(token) > 0); isFirst = false {
 		request := wire.ListKeysRequest(s.Topic, textOf(prefix), token)
+		if s.mode == "sorted" {
+			request = wire.InKeyOrder(request)
+		}
 		err = s.connection.Invoke(ctx, logService+"ListKeys", request, func(message []byte) error {
 			token = bytes.Clone(wire.NextPageToken(message))
 			return wire.EachValue(message, visit)
