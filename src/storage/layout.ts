@@ -89,7 +89,7 @@ export type IndexKind = "keys" | "ids";
 
 /**
  * Name of the key file that begins at `first`. The level says how many records it covers.
- * @param count set for a partial file, which covers only so many
+ * @param count set for a file that covers only so many of them
  */
 export function keyFileName(
   first: number,
@@ -97,16 +97,16 @@ export function keyFileName(
   kind: IndexKind = "keys",
   count?: number,
 ): string {
-  const size = count === undefined ? level : `0.part-${count}`;
+  const size = count === undefined ? level : `${level}.part-${count}`;
   return `${`${first}`.padStart(BASE_DIGITS, "0")}-${size}.${kind}`;
 }
 
 export function parseKeyFileName(
   name: string,
 ): { readonly first: number; readonly level: number; readonly count?: number } | undefined {
-  const found = /^(\d{20})-(?:(\d)|0\.part-([1-9]\d{0,9}))\.(?:keys|ids)$/.exec(name);
+  const found = /^(\d{20})-(\d)(?:\.part-([1-9]\d{0,9}))?\.(?:keys|ids)$/.exec(name);
   if (found === null) return undefined;
-  const [first, level] = [Number(found[1]), Number(found[2] ?? 0)];
+  const [first, level] = [Number(found[1]), Number(found[2])];
   return found[3] === undefined ? { first, level } : { first, level, count: Number(found[3]) };
 }
 

@@ -75,6 +75,13 @@ export interface Last {
   readonly isUncertain: boolean;
 }
 
+/** A key with its highest value, and the mark of that. */
+export interface ListedKey {
+  readonly key: KeyRange;
+  value: number;
+  isMarked: boolean;
+}
+
 /** What can be searched: a run, or a buffer in memory. */
 export interface SortedKeys {
   /** False if it is known at once that a single key is absent. */
@@ -87,7 +94,7 @@ export interface SortedKeys {
    */
   findLast(keys: readonly KeyRange[], from: number, before: number): number[] | Promise<number[]>;
   /** The first `max` keys of the range that are above the single key `after`, in order. @throws DamagedRunError */
-  keysAfter(range: KeyRange, after: KeyRange, max: number): KeyRange[] | Promise<KeyRange[]>;
+  keysAfter(range: KeyRange, after: KeyRange, max: number): ListedKey[] | Promise<ListedKey[]>;
   /**
    * Visits the keys in the range whose highest visible value is wanted and not marked, some at a time. It does not add to the
    * selection. Its cost does not grow with the other values of those keys.

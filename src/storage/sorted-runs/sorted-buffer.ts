@@ -3,7 +3,14 @@
 import { firstNotBefore } from "../../base/search.ts";
 import { KeyRange } from "./run-format.ts";
 import type { RunWriter } from "./run-writer.ts";
-import { type Last, NONE, Selection, type SortedKeys, type Visible } from "./selection.ts";
+import {
+  type Last,
+  type ListedKey,
+  NONE,
+  Selection,
+  type SortedKeys,
+  type Visible,
+} from "./selection.ts";
 
 const ENTRIES_MIN = 64;
 
@@ -114,7 +121,7 @@ export class SortedBuffer implements SortedKeys {
   }
 
   findLast(keys: readonly KeyRange[], from: number, before: number): number[] {
-    if (keys.length < SORT_WORTH)
+    if (keys.length < SORT_WORTH && this.#sortedCount < this.count)
       return keys.map((key) => {
         const selection = new Selection(from, before, 1, true);
         this.select(key, selection);
@@ -165,16 +172,19 @@ export class SortedBuffer implements SortedKeys {
     return count;
   }
 
-  keysAfter(range: KeyRange, after: KeyRange, max: number): KeyRange[] {
+  keysAfter(range: KeyRange, after: KeyRange, max: number): ListedKey[] {
     this.#sort();
-    const [bytes, starts] = [this.#keys, this.#starts];
-    const order = this.#order.subarray(...this.#placesOf(range));
+    const [bytes, starts, order] = [this.#keys, this.#starts, this.#order];
+    const [low, high] = this.#placesOf(range);
     const isPassed = (at: number) =>
       after.locate(bytes, starts[order[at]!]!, starts[order[at]! + 1]!) <= 0;
-    const keys: KeyRange[] = [];
-    let at = firstNotBefore(0, order.length, isPassed);
-    for (; at < order.length && keys.length < max; at = this.#endOfKey(order, at))
-      keys.push(new KeyRange(bytes.slice(starts[order[at]!], starts[order[at]! + 1])));
+    const keys: ListedKey[] = [];
+    for (let at = firstNotBefore(low, high, isPassed); at < high && keys.length < max;) {
+      at = this.#endOfKey(order, at, high);
+      const last = order[at - 1]!;
+      const key = new KeyRange(bytes.slice(starts[last], starts[last + 1]));
+      keys.push({ key, value: this.valueAt(last), isMarked: (this.#values[last]! & 1) === 1 });
+    }
     return keys;
   }
 
@@ -211,11 +221,11 @@ export class SortedBuffer implements SortedKeys {
   }
 
   /** Where the entries of the key at `first` end in `order`. The steps double, because most keys have few entries. */
-  #endOfKey(order: Int32Array, first: number): number {
+  #endOfKey(order: Int32Array, first: number, end = order.length): number {
     const isSame = (at: number) => this.haveSameKey(order[at]!, order[first]!);
     let step = 1;
-    while (first + step < order.length && isSame(first + step)) step *= 2;
-    return firstNotBefore(first + (step >>> 1) + 1, Math.min(first + step, order.length), isSame);
+    while (first + step < end && isSame(first + step)) step *= 2;
+    return firstNotBefore(first + (step >>> 1) + 1, Math.min(first + step, end), isSame);
   }
 
   /** @param keeps which values are written */

@@ -28,7 +28,14 @@ import {
   SECTION_LEAVES,
   Table,
 } from "./run-format.ts";
-import { type Last, NONE, Selection, type SortedKeys, type Visible } from "./selection.ts";
+import {
+  type Last,
+  type ListedKey,
+  NONE,
+  Selection,
+  type SortedKeys,
+  type Visible,
+} from "./selection.ts";
 
 /** A leaf is cached after so many recent reads, and a filter after so many searches that it would have saved. */
 const MISSES_PER_LEAF = 3;
@@ -36,6 +43,9 @@ const MISSES_PER_FILTER = 8;
 
 /** A run whose filters together exceed this part of the cache is searched without them: they would only displace others. */
 const FILTERS_PART_MAX = 1 / 4;
+
+/** Leaves that can be read without waiting are cached only if their run is smaller than this part of the cache. */
+const CHEAP_LEAVES_PART_MAX = 1 / 2;
 
 /** Leaves that one look-up of several keys reads at the same time, and all of them together. Each may always read one. */
 const READS_MAX = 64;
@@ -50,9 +60,10 @@ const FREE_BUFFERS_MAX = 64;
 
 /** Shared by all calls, which are synchronous. */
 const cursor = new LeafCursor();
+const sharedLeaf = new Uint8Array(new ArrayBuffer(2 * LEAF_BYTES));
 
 /** What a run is read from: a file, or {@link bytesInMemory}. */
-type RunBytes = Pick<File, "size" | "read" | "close">;
+type RunBytes = Pick<File, "size" | "read" | "tryRead" | "close">;
 
 export function bytesInMemory(bytes: Uint8Array): RunBytes {
   return {
@@ -62,6 +73,7 @@ export function bytesInMemory(bytes: Uint8Array): RunBytes {
       target.set(part);
       return part.length;
     },
+    tryRead: () => false,
     close: async () => {},
   };
 }
@@ -133,6 +145,11 @@ export class SortedRun implements SortedKeys {
     return this.footer.directoryBytes + 8 * this.sectionCount + 1_024;
   }
 
+  /** Whether its filters fit into the cache. */
+  get usesFilters(): boolean {
+    return this.#filtersBytes <= FILTERS_PART_MAX * this.#cache.bytesMax;
+  }
+
   sectionBytes(section: number): number {
     const table = this.#directory;
     const tablesBytes = table.cell(section, FENCES_BYTES) + table.cell(section, FILTER_BYTES);
@@ -173,12 +190,12 @@ export class SortedRun implements SortedKeys {
   }
 
   #noteFilterMiss(section: number) {
-    const fits = this.#filtersBytes <= FILTERS_PART_MAX * this.#cache.bytesMax;
-    if (!fits || this.#isClosed || this.#filters.get(section) !== undefined) return undefined;
+    if (!this.usesFilters || this.#isClosed || this.#filters.get(section) !== undefined)
+      return undefined;
     return this.#filters.noteMiss(section);
   }
 
-  /** Many keys of one look-up are worth a read of the filter, even if it cannot be cached. */
+  /** Many leaves of one look-up are worth a read of the filter, even if it cannot be cached. */
   async #loadFilter(section: number): Promise<Uint8Array> {
     let keep = this.#noteFilterMiss(section);
     for (let miss = 1; miss < MISSES_PER_FILTER; miss += 1) keep ??= this.#noteFilterMiss(section);
@@ -189,8 +206,9 @@ export class SortedRun implements SortedKeys {
 
   async findLast(keys: readonly KeyRange[], from: number, before: number): Promise<number[]> {
     const found = keys.map(() => NONE);
-    /** By the number of a leaf that is not cached: its fences, and the places of the keys whose last entries it may have. */
-    const unread = new Map<number, { readonly fences: Table; readonly places: number[] }>();
+    /** The leaves that are not at hand, and the places of the keys whose last entries they may have. */
+    const reads: { readonly number: number; readonly fences: Table; readonly places: number[] }[] =
+      [];
     /** Keys whose last leaf has only values from `before` on. */
     const earlier: number[] = [];
     const vain = new Map<number, number>();
@@ -209,30 +227,32 @@ export class SortedRun implements SortedKeys {
         else if (last >= from) found[place] = last;
       }
     };
-    for (const [section, places] of this.#bySection(keys)) {
-      let filter = this.#filters.get(section);
-      if (filter === undefined && places.length >= MISSES_PER_FILTER)
-        filter = await this.#loadFilter(section);
-      let fences: Table | undefined;
-      let end = 0;
-      for (const place of places) {
-        const key = keys[place]!;
-        if (filter !== undefined && !filterMayHave(filter, key.hash)) continue;
-        fences ??= this.#fences.get(section) ?? (await this.#cacheFences(section));
-        end = fences.endNear(key, end);
-        const number = section * SECTION_LEAVES + end - 1;
-        // Only the first key must give the event loop its turns.
-        const leaf = place === 0 ? this.#leaves.use(number) : this.#leaves.get(number);
-        if (leaf !== undefined) search(leaf, place, section);
-        else if (unread.has(number)) unread.get(number)!.places.push(place);
-        else unread.set(number, { fences, places: [place] });
+    const passing = (filter: Uint8Array, places: number[]) =>
+      places.filter((place) => filterMayHave(filter, keys[place]!.hash));
+    for (const [section, all] of byLastRow(
+      this.#directory,
+      keys,
+      keys.map((_, place) => place),
+    )) {
+      const filter = this.#filters.get(section);
+      const left = filter === undefined ? all : passing(filter, all);
+      if (left.length === 0) continue;
+      const fences = this.#fencesAtHand(section) ?? (await this.#cacheFences(section));
+      let rows = byLastRow(fences, keys, left);
+      const filterLeaves = this.#directory.cell(section, FILTER_BYTES) / LEAF_BYTES;
+      if (filter === undefined && rows.size >= Math.max(MISSES_PER_FILTER, filterLeaves))
+        rows = byLastRow(fences, keys, passing(await this.#loadFilter(section), left));
+      for (const [row, places] of rows) {
+        const number = section * SECTION_LEAVES + row;
+        const leaf = this.#leafAtHand(number, fences);
+        if (leaf === undefined) reads.push({ number, fences, places });
+        else for (const place of places) search(leaf, place, section);
       }
     }
-    const reads = [...unread];
     const cache = this.#cache;
     while (reads.length > 0) {
       const count = Math.max(1, Math.min(READS_MAX, SHARED_READS_MAX - cache.readingCount));
-      const some = reads.splice(0, count).map(([number, { fences, places }]) =>
+      const some = reads.splice(0, count).map(({ number, fences, places }) =>
         this.#readLeaf(number, fences, places.length, (leaf) => {
           for (const place of places) search(leaf, place, Math.floor(number / SECTION_LEAVES));
         }),
@@ -243,9 +263,12 @@ export class SortedRun implements SortedKeys {
       cache.readingCount -= some.length;
       for (const read of results) if (read.status === "rejected") throw read.reason;
     }
-    for (const [section, count] of vain)
-      for (let miss = 0; miss < Math.min(count, MISSES_PER_FILTER); miss += 1)
-        await this.#missed(section);
+    for (const [section, count] of vain) {
+      for (let miss = 0; miss < Math.min(count, MISSES_PER_FILTER); miss += 1) {
+        const loading = this.#missed(section);
+        if (loading !== undefined) await loading;
+      }
+    }
     for (const place of earlier) {
       const selection = new Selection(from, before, 1, true);
       await this.select(keys[place]!, selection);
@@ -254,40 +277,33 @@ export class SortedRun implements SortedKeys {
     return found;
   }
 
-  /** The places of the keys, by the section that may have their last entries. */
-  #bySection(keys: readonly KeyRange[]): Map<number, number[]> {
-    const sections = new Map<number, number[]>();
-    let previous = -1;
-    let places: number[] = [];
-    for (let place = 0; place < keys.length; place += 1) {
-      const section = this.#directory.endNear(keys[place]!, previous + 1) - 1;
-      if (section < 0) continue;
-      if (section !== previous) {
-        places = sections.get(section) ?? [];
-        sections.set(section, places);
-        previous = section;
-      }
-      places.push(place);
-    }
-    return sections;
-  }
-
-  async keysAfter(range: KeyRange, after: KeyRange, max: number): Promise<KeyRange[]> {
-    const keys: KeyRange[] = [];
+  async keysAfter(range: KeyRange, after: KeyRange, max: number): Promise<ListedKey[]> {
+    const keys: ListedKey[] = [];
+    // The last key may continue in the next leaf, until another one has followed it.
+    let isComplete = false;
     const visit = (leaf: Uint8Array) => {
       cursor.open(leaf, this.footer.base);
-      for (let isIn = cursor.seek(range); isIn && keys.length < max; isIn = cursor.nextIn(range))
-        if ((keys.at(-1) ?? after).locate(cursor.key, 0, cursor.keyBytes) > 0)
-          keys.push(new KeyRange(cursor.key.slice(0, cursor.keyBytes)));
+      for (let isIn = cursor.seek(range); isIn; isIn = cursor.nextIn(range)) {
+        const last = keys.at(-1);
+        const place = (last?.key ?? after).locate(cursor.key, 0, cursor.keyBytes);
+        if (place <= 0 && last === undefined) continue;
+        isComplete = place > 0 && keys.length === max;
+        if (isComplete) return;
+        cursor.nextValue();
+        const { value, isMarked } = cursor;
+        const key =
+          place > 0 ? new KeyRange(cursor.key.slice(0, cursor.keyBytes)) : keys.pop()!.key;
+        keys.push({ key, value, isMarked });
+      }
     };
     for (const section of rowsAfter(this.#directory, range, after)) {
-      const fences = this.#fences.get(section) ?? (await this.#cacheFences(section));
+      const fences = this.#fencesAtHand(section) ?? (await this.#cacheFences(section));
       for (const row of rowsAfter(fences, range, after)) {
         const number = section * SECTION_LEAVES + row;
-        const leaf = this.#leaves.use(number);
+        const leaf = this.#leafAtHand(number, fences);
         if (leaf === undefined) await this.#readLeaf(number, fences, 1, visit);
         else visit(leaf);
-        if (keys.length === max) return keys;
+        if (isComplete) return keys;
       }
     }
     return keys;
@@ -341,16 +357,35 @@ export class SortedRun implements SortedKeys {
   ): Promise<void> {
     for (const section of this.#rowsOf(this.#directory, range, selection, lastBefore)) {
       if (!this.#mayWant(this.#directory, section, selection)) continue;
-      const fences = this.#fences.get(section) ?? (await this.#cacheFences(section));
+      const fences = this.#fencesAtHand(section) ?? (await this.#cacheFences(section));
       for (const row of this.#rowsOf(fences, range, selection, lastBefore)) {
         if (!this.#mayWant(fences, row, selection)) continue;
         selection.onStep?.();
         const number = section * SECTION_LEAVES + row;
-        const leaf = this.#leaves.use(number);
+        const leaf = this.#leafAtHand(number, fences);
         const visiting = leaf ? visit(leaf) : this.#readLeaf(number, fences, 1, visit);
         if (visiting !== undefined) await visiting;
       }
     }
+  }
+
+  /** A leaf that is cached, or can be read without waiting. It is valid until the next call on any run. */
+  #leafAtHand(number: number, fences: Table): Uint8Array | undefined {
+    const cached = this.#leaves.use(number);
+    if (cached !== undefined) return cached;
+    const [position, size] = this.#placeOfLeaf(number, fences);
+    if (!this.#bytes.tryRead(sharedLeaf, 0, size, position)) return undefined;
+    const leaf = this.#verify(sharedLeaf.subarray(0, size), position);
+    const fits = this.footer.sectionsBytes <= CHEAP_LEAVES_PART_MAX * this.#cache.bytesMax;
+    if (fits && !this.#isClosed) this.#leaves.noteMiss(number)?.(leaf.slice(), size);
+    return leaf;
+  }
+
+  #placeOfLeaf(number: number, fences: Table): [position: number, size: number] {
+    const row = number % SECTION_LEAVES;
+    const start = fences.cell(row - 1, LEAVES_END);
+    const position = this.#positions[(number - row) / SECTION_LEAVES]! + start;
+    return [position, fences.cell(row, LEAVES_END) - start];
   }
 
   /** @param searchCount how many searches need it @param visit the leaf is valid only until it returns */
@@ -360,14 +395,12 @@ export class SortedRun implements SortedKeys {
     searchCount: number,
     visit: (leaf: Uint8Array) => void | Promise<void>,
   ): Promise<void> {
-    const row = number % SECTION_LEAVES;
-    const [start, end] = [fences.cell(row - 1, LEAVES_END), fences.cell(row, LEAVES_END)];
-    const position = this.#positions[(number - row) / SECTION_LEAVES]! + start;
+    const [position, size] = this.#placeOfLeaf(number, fences);
     let keep: ((leaf: Uint8Array, bytes: number) => void) | undefined;
     for (let miss = 0; miss < searchCount && !keep && !this.#isClosed; miss += 1)
       keep = this.#leaves.noteMiss(number);
     const buffer = keep ? undefined : (freeBuffers.pop() ?? new Uint8Array(2 * LEAF_BYTES));
-    const leaf = buffer?.subarray(0, end - start) ?? new Uint8Array(end - start);
+    const leaf = buffer?.subarray(0, size) ?? new Uint8Array(size);
     this.#verify(await fill(this.#bytes, leaf, position), position);
     keep?.(leaf, leaf.length);
     const visiting = visit(leaf);
@@ -444,6 +477,18 @@ export class SortedRun implements SortedKeys {
     if (this.#readerCount === 0) await this.#bytes.close();
   }
 
+  /** As {@link #cacheFences}, if that needs no waiting. */
+  #fencesAtHand(section: number): Table | undefined {
+    const cached = this.#fences.get(section);
+    if (cached !== undefined) return cached;
+    const position = this.#positions[section]! + this.#directory.cell(section, LEAVES_END);
+    const bytes = new Uint8Array(this.#directory.cell(section, FENCES_BYTES));
+    if (!this.#bytes.tryRead(bytes, 0, bytes.length, position)) return undefined;
+    const fences = new Table(this.#verify(bytes, position), FENCE_COLUMNS);
+    if (!this.#isClosed) this.#fences.noteMiss(section)?.(fences, bytes.length);
+    return fences;
+  }
+
   async #cacheFences(section: number): Promise<Table> {
     const keep = this.#isClosed ? undefined : this.#fences.noteMiss(section);
     const fences = await this.#readFences(section);
@@ -471,6 +516,24 @@ export class SortedRun implements SortedKeys {
     if (crc === checksumOf(piece, position, this.footer.stamp)) return piece;
     throw new DamagedRunError(`the piece at byte ${position} has a checksum mismatch`);
   }
+}
+
+/** The places of some single keys, by the row that may have their last entries. */
+function byLastRow(table: Table, keys: readonly KeyRange[], places: readonly number[]) {
+  const rows = new Map<number, number[]>();
+  let previous = -1;
+  let isNear = false;
+  for (const place of places) {
+    const key = keys[place]!;
+    const row: number = (isNear ? table.endNear(key, previous + 1) : table.endOf(key)) - 1;
+    isNear = row === previous;
+    previous = row;
+    if (row < 0) continue;
+    const known = rows.get(row);
+    if (known === undefined) rows.set(row, [place]);
+    else known.push(place);
+  }
+  return rows;
 }
 
 /** The rows that may have keys of the range above `after`. A key that fills many rows is found in its last one. */

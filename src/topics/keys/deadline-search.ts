@@ -88,7 +88,7 @@ export class DeadlineSearch {
         await this.#list(keys, OLD_STREAM_TIMERS, query, (lasts) => visit(listedOf(lasts, 1, 0)));
       for (;;) {
         const [next] = await keys.keysAfter(ALL_DEADLINES, deadlinesAt(emptyFromUs, false), 1);
-        const listedUs = next === undefined ? NEVER : secondOfListed(next);
+        const listedUs = next === undefined ? NEVER : secondOfListed(next.key);
         nextUs = listedUs;
         if (listedUs >= untilUs) return;
         await this.#list(keys, deadlinesAt(listedUs, true), query, (lasts) =>

@@ -19,6 +19,7 @@ import {
 import { bytesInMemory, SortedRun } from "../../storage/sorted-runs/sorted-run.ts";
 import { type KeyLabel, labelOf, writerOf } from "./key-format.ts";
 import type { Evictable, KeyMemory } from "./memory.ts";
+import { FILTER_COST, LEAF_COST, paidPartsOf } from "./paid-merges.ts";
 import type { Removals } from "./removals.ts";
 import type { Coverage } from "./wide-prefixes.ts";
 
@@ -89,7 +90,10 @@ export function factsOf(run: SortedRun, label: KeyLabel): KeyFileFacts {
 export class StoredKeyFile implements Evictable {
   readonly first: number;
   readonly end: number;
+  /** That of the smallest aligned range that contains it, or {@link PARTIAL}. */
   readonly level: number;
+  /** Whether it covers several files of level 0, but only a part of the range of its level. */
+  readonly isSpan: boolean;
   readonly #files: KeyFiles;
   /** Undefined until the file has been compared with the log, unless it is new. */
   facts: KeyFileFacts | undefined;
@@ -103,6 +107,8 @@ export class StoredKeyFile implements Evictable {
   missedCount = 0;
   /** The removal of tombstones after which its dead entries were last counted. */
   countedMark = 0;
+  /** See `paid-merges.ts`. */
+  paidCost = 0;
   /** Its bytes, if they are not on the disk. */
   unsaved: Uint8Array | undefined;
   #opened: Promise<SortedRun> | undefined;
@@ -115,7 +121,8 @@ export class StoredKeyFile implements Evictable {
     this.#files = files;
     this.first = first;
     this.end = end;
-    this.level = files.levelOf(end - first);
+    this.level = files.levelOf(this);
+    this.isSpan = this.level > 0 && end - first < files.recordsOf(this.level);
   }
 
   get isPartial(): boolean {
@@ -162,6 +169,11 @@ export class StoredKeyFile implements Evictable {
     return this.facts.listedCount === 0 || this.#open?.mayHave(range) === false;
   }
 
+  /** What a search for one key costs if the file lacks it. See `paid-merges.ts`. */
+  get missCost(): number {
+    return this.#open?.usesFilters ? FILTER_COST : LEAF_COST;
+  }
+
   /** Undefined unless the file is open, and the range has many of its keys. */
   coverageOf(range: KeyRange): Coverage | undefined {
     const [run, { first, end }] = [this.#open, this];
@@ -204,12 +216,30 @@ function isMergeable(file: StoredKeyFile, removals: Removals): boolean {
 }
 
 const overlaps = (one: Extent, other: Extent) => one.first < other.end && other.first < one.end;
+const contains = (one: Extent, other: Extent) => one.first <= other.first && other.end <= one.end;
+const sizeOf = ({ first, end }: Extent) => end - first;
+
+/** Divides files that are in order wherever there is a gap. */
+function chainsOf(files: readonly StoredKeyFile[]): StoredKeyFile[][] {
+  const chains: StoredKeyFile[][] = [];
+  for (const file of files) {
+    const chain = chains.at(-1);
+    if (chain?.at(-1)?.end === file.first) chain.push(file);
+    else chains.push([file]);
+  }
+  return chains;
+}
+
+function extentOfChain(chain: readonly Extent[]): Extent {
+  return { first: elementAt(chain, 0).first, end: elementAt(chain, chain.length - 1).end };
+}
 
 /**
  * The key files of one topic. Their ranges are aligned: a file begins at a multiple of the number of records that it covers.
  * So there is no list of the files, and they need not be complete.
  *
  * Keys that must leave the memory before they fill a file of level 0 go to partial files, whose names have both of their ends.
+ * So have the *spans* into which reads have neighbors merged. Files overlap only if one of them is outdated.
  */
 export class KeyFiles {
   readonly memory: KeyMemory;
@@ -222,9 +252,10 @@ export class KeyFiles {
   readonly #levels: Map<number, StoredKeyFile>[] = [];
   /** In order. They do not overlap. */
   #partials: readonly StoredKeyFile[] = [];
+  #spans: readonly StoredKeyFile[] = [];
   #loading: Promise<void> | undefined;
-  /** Merges that run or wait for their turn, by their kind and place. */
-  readonly #merges = new Map<string, Promise<void>>();
+  /** Merges that run or wait for their turn. They do not overlap. */
+  readonly #merges = new Map<Extent, Promise<void>>();
   /** Files that are being written, by name. */
   readonly #writes = new Map<string, Promise<unknown>>();
   /** Files that were begun at a lower value are given up. */
@@ -244,8 +275,9 @@ export class KeyFiles {
     return new KeyFiles(this.#options, kind);
   }
 
-  #nameOf({ first, end, level }: StoredKeyFile): string {
-    return keyFileName(first, level, this.#kind, level === PARTIAL ? end - first : undefined);
+  #nameOf(file: StoredKeyFile): string {
+    const count = file.isPartial || file.isSpan ? sizeOf(file) : undefined;
+    return keyFileName(file.first, Math.max(0, file.level), this.#kind, count);
   }
 
   get topicId(): number {
@@ -262,9 +294,16 @@ export class KeyFiles {
     return this.#fileRecords * elementAt(LEVEL_SIZES, level);
   }
 
-  /** The level of a file that covers so many records. */
-  levelOf(count: number): number {
-    return count < this.#fileRecords ? PARTIAL : LEVEL_SIZES.indexOf(count / this.#fileRecords);
+  /** See `StoredKeyFile.level`. */
+  levelOf({ first, end }: Extent): number {
+    if (end - first < this.#fileRecords) return PARTIAL;
+    return LEVEL_SIZES.findIndex((_, level) => end <= this.#rangeAt(first, level).end);
+  }
+
+  /** The aligned range of a level that has this offset. */
+  #rangeAt(offset: number, level: number): Extent {
+    const first = this.firstOf(offset, level);
+    return { first, end: first + this.recordsOf(level) };
   }
 
   /** Where the file of a level begins that covers `offset`. */
@@ -275,11 +314,16 @@ export class KeyFiles {
 
   /** The largest file that covers `offset`. {@link load} must have resolved. */
   at(offset: number, outdated?: "skip"): StoredKeyFile | undefined {
-    for (let level = this.#levels.length - 1; level >= 0; level -= 1) {
+    let found: StoredKeyFile | undefined;
+    for (let level = this.#levels.length - 1; level >= 0 && found === undefined; level -= 1) {
       const file = this.#levels[level]?.get(this.firstOf(offset, level));
-      if (file !== undefined && !(outdated && file.isOutdated)) return file;
+      if (!(outdated && file?.isOutdated)) found = file;
     }
-    return this.#partials.find(({ first, end }) => offset >= first && offset < end);
+    for (const span of this.#spans) {
+      if (offset < span.first || offset >= span.end || (outdated && span.isOutdated)) continue;
+      if (found === undefined || sizeOf(span) > sizeOf(found)) found = span;
+    }
+    return found ?? this.#partials.find(({ first, end }) => offset >= first && offset < end);
   }
 
   get partials(): readonly StoredKeyFile[] {
@@ -287,7 +331,8 @@ export class KeyFiles {
   }
 
   all(): StoredKeyFile[] {
-    return [...this.#levels.flatMap((files) => [...files.values()]), ...this.#partials];
+    const aligned = this.#levels.flatMap((files) => [...files.values()]);
+    return [...aligned, ...this.#spans, ...this.#partials];
   }
 
   /** The files that readers use: those that no larger one covers. */
@@ -314,10 +359,8 @@ export class KeyFiles {
       else found.push(new StoredKeyFile(this, extent));
     }
     // A crash may have left the parts of a merged file.
-    for (const file of found.sort(
-      (one, other) => other.end - other.first - (one.end - one.first),
-    )) {
-      const isCovered = this.at(file.first) ?? this.#partials.find((one) => overlaps(one, file));
+    for (const file of found.sort((one, other) => sizeOf(other) - sizeOf(one))) {
+      const isCovered = this.at(file.first) ?? this.at(file.end - 1);
       if (isCovered) await this.#remove(this.#nameOf(file));
       else this.#list(file);
     }
@@ -328,11 +371,13 @@ export class KeyFiles {
   #extentOf(name: string): Extent | undefined {
     const { first = 0, level = this.levelCount, count } = parseKeyFileName(name) ?? {};
     if (level >= this.levelCount) return undefined;
-    const end = this.firstOf(first, level) + this.recordsOf(level);
-    if (count === undefined)
-      return first === this.firstOf(first, level) ? { first, end } : undefined;
-    const fits = count < this.#fileRecords && first + count <= end;
-    return fits ? { first, end: first + count } : undefined;
+    const range = this.#rangeAt(first, level);
+    if (count === undefined) return first === range.first ? range : undefined;
+    const extent = { first, end: first + count };
+    if (count >= sizeOf(range) || extent.end > range.end) return undefined;
+    if (level === 0) return extent;
+    const isOfWholeFiles = first === this.firstOf(first) && extent.end === this.firstOf(extent.end);
+    return isOfWholeFiles && this.levelOf(extent) === level ? extent : undefined;
   }
 
   /** @throws DamagedRunError */
@@ -381,72 +426,113 @@ export class KeyFiles {
     return !isWhole;
   }
 
-  /** Starts every merge whose parts are there, and those that become possible by them. */
+  /** Starts every merge whose parts are there, and those that become possible by them. Those of lower levels go first. */
   merge(removals: Removals): void {
-    for (const last of this.all()) {
-      const level = last.level + 1;
-      if (level === this.levelCount) continue;
-      const first = this.firstOf(last.first, level);
-      const name = `${first}-${level}`;
-      if (last.isPartial)
-        this.#startJoin(name, level, removals, () => this.#partialsOf(first, removals));
-      else if (last.end === this.firstOf(last.end, level))
-        this.#startJoin(name, level, removals, () => this.#partsOf(first, level, removals));
+    for (const { first } of this.#partials) {
+      const range = this.#rangeAt(first, 0);
+      this.#startJoin(range, removals, () => this.#partialsOf(range.first, removals));
+    }
+    let lasts = this.all();
+    for (let level = 1; level < this.levelCount; level += 1) {
+      lasts = lasts.filter(({ end }) => end === this.firstOf(end, level));
+      for (const { end } of lasts) {
+        const range = this.#rangeAt(end - 1, level);
+        this.#startJoin(range, removals, () => this.#joinOf(range, removals));
+      }
+    }
+  }
+
+  /** Starts the merges that reads have paid for. One that fails must be paid for again. */
+  mergePaid(removals: Removals): void {
+    // A merge would postpone the replacement of a file that compaction has passed.
+    const isFit = (file: StoredKeyFile) =>
+      file.facts !== undefined &&
+      !file.isPartial &&
+      isMergeable(file, removals) &&
+      !removals.listsCompacted(file.facts) &&
+      !this.#isMerging(file);
+    const files = this.visible().filter(isFit);
+    files.sort((one, other) => one.first - other.first);
+    const largest = Map.groupBy(files, ({ first }) => this.firstOf(first, this.levelCount - 1));
+    for (const chain of [...largest.values()].flatMap(chainsOf)) {
+      const parts = paidPartsOf(chain, this.#fileRecords);
+      if (parts.length === 0) continue;
+      const range = extentOfChain(parts);
+      for (const part of parts.slice(1)) part.paidCost = 0;
+      this.#startJoin(range, removals, () => this.#joinOf(range, removals));
     }
   }
 
   /** Starts to write a file again, without the records that were trimmed. */
   renew(file: StoredKeyFile, removals: Removals): void {
-    const { first, end, level } = file;
+    const { first, end } = file;
     const isFit = () => this.#has(file) && isMergeable(file, removals);
-    this.#startJoin(`${first}-${level}`, Math.max(0, level), removals, () =>
+    this.#startJoin({ first, end }, removals, () =>
       isFit() ? { first, end, parts: [file] } : undefined,
     );
   }
 
-  /** @param plan called again when the turn has come */
-  #startJoin(name: string, level: number, removals: Removals, plan: () => Join | undefined): void {
-    if (this.#isClosed || this.#merges.has(name) || plan() === undefined) return;
+  /** Removes the outdated files whose records others have, unless a merge is about to replace them. */
+  async dropReplaced({ startOffset }: Removals): Promise<void> {
+    const isReplaced = (file: StoredKeyFile) =>
+      file.isOutdated &&
+      !this.#isMerging(file) &&
+      !this.#writes.has(this.#nameOf(file)) &&
+      this.#currentIn(file, startOffset) !== undefined;
+    await this.#dropAll(this.all().filter(isReplaced));
+  }
+
+  #isMerging(range: Extent): boolean {
+    return [...this.#merges.keys()].some((merging) => overlaps(merging, range));
+  }
+
+  /** @param plan within `range`. It is called again when the turn has come */
+  #startJoin(range: Extent, removals: Removals, plan: () => Join | undefined): void {
+    if (this.#isClosed || this.#isMerging(range) || plan() === undefined) return;
     const merging = this.memory
-      .merge(level, async () => {
-        const join = this.#isClosed ? undefined : plan();
-        return join !== undefined && (await this.#join(join, removals));
-      })
+      .merge(
+        this.levelOf({ first: 0, end: Math.max(this.#fileRecords, sizeOf(range)) }),
+        async () => {
+          const join = this.#isClosed ? undefined : plan();
+          return join === undefined || (await this.#join(join, removals));
+        },
+      )
       .catch((error: unknown) => {
         if (!this.#isClosed) this.#options.logger.warn("Failed to merge key files", {}, error);
       })
-      .then((isMerged) => {
-        this.#merges.delete(name);
-        if (isMerged) this.merge(removals);
+      .then((mayContinue) => {
+        this.#merges.delete(range);
+        if (mayContinue) this.merge(removals);
       });
-    this.#merges.set(name, merging);
+    this.#merges.set(range, merging);
   }
 
-  /** The files to be merged into one of that level. Undefined if one of them is missing or not fit. */
-  #partsOf(first: number, level: number, removals: Removals): Join | undefined {
-    const [end, step] = [first + this.recordsOf(level), this.recordsOf(level - 1)];
-    const parts: StoredKeyFile[] = [];
-    const start = Math.max(first, this.firstOf(removals.startOffset, level - 1));
-    for (let at = start; at < end; at += step) {
-      const part = this.#levels[level - 1]?.get(at);
-      if (part === undefined || !isMergeable(part, removals)) return undefined;
-      parts.push(part);
+  /** The files that have the records of a range, in order. Undefined if one is missing, outdated or partial. */
+  #currentIn({ first, end }: Extent, startOffset: number): StoredKeyFile[] | undefined {
+    const files: StoredKeyFile[] = [];
+    for (let at = Math.max(first, startOffset); at < end;) {
+      const file = this.at(at, "skip");
+      if (file === undefined || file.isPartial) return undefined;
+      files.push(file);
+      at = file.end;
     }
-    return parts.length === 0 ? undefined : { first, end, parts };
+    return files;
+  }
+
+  /** The merge of all files in a range. Undefined if one of them is missing or not fit, or if the range is one file already. */
+  #joinOf(range: Extent, removals: Removals): Join | undefined {
+    const parts = this.#currentIn(range, removals.startOffset) ?? [];
+    const isFit = (part: StoredKeyFile) =>
+      contains(range, part) && !contains(part, range) && isMergeable(part, removals);
+    return parts.length > 0 && parts.every(isFit) ? { ...range, parts } : undefined;
   }
 
   /** The partial files to be merged next, in the range of level 0 that begins at `first`. */
   #partialsOf(first: number, removals: Removals): Join | undefined {
     const range = { first, end: first + this.#fileRecords };
-    const chains: StoredKeyFile[][] = [];
-    for (const file of this.#partials) {
-      if (!overlaps(file, range) || !isMergeable(file, removals)) continue;
-      const chain = chains.at(-1);
-      if (chain?.at(-1)?.end === file.first) chain.push(file);
-      else chains.push([file]);
-    }
-    for (const chain of chains) {
-      const [start, { end }] = [elementAt(chain, 0).first, elementAt(chain, chain.length - 1)];
+    const fit = this.#partials.filter((one) => overlaps(one, range) && isMergeable(one, removals));
+    for (const chain of chainsOf(fit)) {
+      const { first: start, end } = extentOfChain(chain);
       if (start <= Math.max(first, removals.startOffset) && end === range.end)
         return { ...range, parts: chain };
       const at = chain.findIndex((one) => end - one.end >= PARTIAL_GROWTH * (one.end - one.first));
@@ -472,7 +558,13 @@ export class KeyFiles {
       if (generation !== this.#generation) return false;
       const content = async function* () {
         const writer = writerOf(label, removals.deadlines);
-        yield* mergeRuns(runs, writer, keeps);
+        for await (const pieces of mergeRuns(runs, writer, keeps)) {
+          yield pieces;
+          // The result would replace what has been made of the log meanwhile.
+          if (parts.some(({ isOutdated }) => isOutdated))
+            throw new ObsoleteRunError("it lists removed records");
+        }
+        merged.paidCost = elementAt(parts, 0).paidCost;
         merged.facts = { ...label, listedCount: writer.valueCount, lowestOffset: writer.lowest };
         // The result may take the name of its part.
         await release();
@@ -481,7 +573,8 @@ export class KeyFiles {
       return await this.#save(merged, sizeBytes, content());
     } catch (error) {
       if (!(error instanceof DamagedRunError)) throw error;
-      for (const part of parts) await this.inspect(part, (run) => run.check());
+      if (!parts.some(({ isOutdated }) => isOutdated))
+        for (const part of parts) await this.inspect(part, (run) => run.check());
       return false;
     } finally {
       await release();
@@ -561,6 +654,7 @@ export class KeyFiles {
 
   forget(file: StoredKeyFile): void {
     if (file.isPartial) this.#partials = this.#partials.filter((one) => one !== file);
+    else if (file.isSpan) this.#spans = this.#spans.filter((one) => one !== file);
     else if (this.#has(file)) this.#filesOf(file.level).delete(file.first);
   }
 
@@ -605,13 +699,15 @@ export class KeyFiles {
   }
 
   /** The listed file that has the same name. */
-  #namesakeOf({ first, end, level }: StoredKeyFile): StoredKeyFile | undefined {
-    if (level !== PARTIAL) return this.#levels[level]?.get(first);
-    return this.#partials.find((one) => one.first === first && one.end === end);
+  #namesakeOf({ first, end, level, isPartial, isSpan }: StoredKeyFile): StoredKeyFile | undefined {
+    if (!isPartial && !isSpan) return this.#levels[level]?.get(first);
+    const files = isSpan ? this.#spans : this.#partials;
+    return files.find((one) => one.first === first && one.end === end);
   }
 
   #list(file: StoredKeyFile): void {
-    if (!file.isPartial) this.#filesOf(file.level).set(file.first, file);
+    if (file.isSpan) this.#spans = [...this.#spans, file];
+    else if (!file.isPartial) this.#filesOf(file.level).set(file.first, file);
     else this.#partials = [...this.#partials, file].sort((one, other) => one.first - other.first);
   }
 
@@ -623,10 +719,16 @@ export class KeyFiles {
   async #install(file: StoredKeyFile): Promise<void> {
     const replaced = this.#namesakeOf(file);
     if (replaced !== undefined) this.forget(replaced);
-    const covered = this.all().filter((one) => one.level <= file.level && overlaps(one, file));
-    const isCovered = (this.at(file.first, "skip")?.level ?? PARTIAL) > file.level;
+    const others = this.all().filter((one) => overlaps(one, file));
+    const isCovered = others.some(
+      (one) => !one.isPartial && !one.isOutdated && contains(one, file),
+    );
     this.#list(file);
-    const needless = isCovered ? [file] : covered;
+    const needless = isCovered
+      ? [file]
+      : others.filter((one) => one.isPartial || contains(file, one));
+    // The rest of a file that it covers only in part is made again.
+    if (!isCovered) for (const one of others) one.isOutdated ||= !needless.includes(one);
     await this.#dropAll(replaced === undefined ? needless : [replaced, ...needless]);
   }
 

@@ -11,7 +11,7 @@ import {
   type KeyRange,
   ObsoleteRunError,
 } from "../../storage/sorted-runs/run-format.ts";
-import { Selection, type SortedKeys } from "../../storage/sorted-runs/selection.ts";
+import { type ListedKey, Selection, type SortedKeys } from "../../storage/sorted-runs/selection.ts";
 import { KEY_INDEX_OFF } from "../definitions/settings.ts";
 import { KeyWaiters } from "../reading/key-waiters.ts";
 import type { PartitionReader } from "../reading/reader.ts";
@@ -265,7 +265,7 @@ export class KeyIndex implements Parts {
     return (await this.#files.add(file.facts, [file.unsaved], true)) ? "advanced" : "stuck";
   }
 
-  /** Has the files replaced that list removed records, and starts the merges that have waited for transactions. */
+  /** Has the files replaced that list removed records, and starts the merges that have waited for transactions or reads. */
   async #followRemovals(): Promise<void> {
     const [files, { removals }] = [this.#files, this];
     const nowMs = this.#options.clock.monotonicMs();
@@ -297,6 +297,9 @@ export class KeyIndex implements Parts {
       this.#newest.unreadBytes = Number.POSITIVE_INFINITY;
       await files.dropDamaged(file, new ObsoleteRunError("it lists removed records"));
     }
+    // The searches of erasures, deadlines and IDs are a part of writing.
+    if (this.#wasRead) files.mergePaid(removals);
+    await files.dropReplaced(removals);
   }
 
   /** The cleaner has removed these records. Compaction has its own rule for key files. */
@@ -390,6 +393,21 @@ export class KeyIndex implements Parts {
   ): Promise<KeyRange[] | typeof UNKNOWN> {
     if (!this.#files.isLoaded) await this.#files.load();
     return await this.#search.keysAfter(range, after, max, offsets, wait);
+  }
+
+  /**
+   * As {@link keysAfter} for a range of records, with the last committed offset of each key.
+   * @throws DRAINING
+   */
+  async latestAfter(
+    range: KeyRange,
+    after: KeyRange,
+    max: number,
+    offsets: OffsetRange,
+    wait: WaitForIndex,
+  ): Promise<ListedKey[] | typeof UNKNOWN> {
+    if (!this.#files.isLoaded) await this.#files.load();
+    return await this.#search.latestAfter(range, after, max, offsets, wait);
   }
 
   /** Whether a search that has just returned this offset may have found a foreign record. */

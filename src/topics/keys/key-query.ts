@@ -19,6 +19,8 @@ export interface KeyQuery extends OffsetRange {
   readonly latestBefore?: number | undefined;
   /** With `latestBefore`: tombstones are wanted too. */
   readonly withTombstones?: boolean | undefined;
+  /** The search has waited for `KeyMatches.indexing`. It uses that result first, before other parts can displace it. */
+  readonly hasWaited?: boolean;
 }
 
 /** Offsets of records that may have a key. */

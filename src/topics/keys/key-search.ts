@@ -1,29 +1,39 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
+import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Clock } from "../../base/environment.ts";
 import { MIB } from "../../base/units.ts";
 import { KeyRange } from "../../storage/sorted-runs/run-format.ts";
 import {
   type Last,
+  type ListedKey,
   NONE,
   Selection,
   type SortedKeys,
 } from "../../storage/sorted-runs/selection.ts";
 import type { KeyBuffer } from "./key-buffer.ts";
-import type { StoredKeyFile } from "./key-files.ts";
+import { StoredKeyFile } from "./key-files.ts";
+import { EVERY_TOMBSTONE, tombstonesOfListed } from "./key-format.ts";
 import {
   type KeyMatches,
   type KeyQuery,
   type LastQuery,
+  NEVER_WAIT,
   type OffsetRange,
   UNKNOWN,
   type WaitForIndex,
 } from "./key-query.ts";
 import type { IndexedState } from "./last-record.ts";
 import type { KeyMemory } from "./memory.ts";
+import { FILTER_COST, LEAF_COST } from "./paid-merges.ts";
 import { matchesOf, PrefixSearches } from "./prefix-searches.ts";
 import type { Removals } from "./removals.ts";
 import type { UnindexedOffsets } from "./unindexed-offsets.ts";
+
+/** A list of fewer keys takes all of them from each part, so it looks up none. */
+const NARROW_KEYS_MAX = 64;
+
+const BEFORE_ALL_KEYS = new KeyRange(EMPTY_BYTES);
 
 /** A list looks up this many keys together in the newer parts. It begins with few, which narrow its selection early. */
 const CHECKED_KEYS_MIN = 128;
@@ -84,6 +94,10 @@ export class KeySearch {
   async find(range: KeyRange, query: KeyQuery): Promise<KeyMatches> {
     const parts = this.#parts;
     const { newestFirst, latestBefore, max } = query;
+    if (latestBefore !== undefined && newestFirst && !query.hasWaited) {
+      const narrow = await this.#listNarrow(range, query, latestBefore);
+      if (narrow !== undefined) return narrow;
+    }
     const offsets: number[] = [];
     const remembered: RememberedKeys = new Map();
     let { from, before } = query;
@@ -107,7 +121,8 @@ export class KeySearch {
         const low = Math.max(from, part.first, corrupt ? corrupt.before : 0);
         const high = Math.min(before, part.end);
         let resumeOffset = newestFirst ? low : high;
-        if (!part.rulesOut(range)) {
+        const isSearched = !part.rulesOut(range);
+        if (isSearched) {
           const left = max - offsets.length;
           const rest = { ...query, from: low, before: high, max: left };
           const found = await this.#findIn(next, range, rest, remembered);
@@ -115,6 +130,9 @@ export class KeySearch {
           for (const offset of found.offsets) offsets.push(offset);
           ({ resumeOffset, indexing, work } = found);
         }
+        const crosses = newestFirst ? offsets.length < max && resumeOffset === low : true;
+        if (crosses && low === part.first && low > query.from)
+          pay(part, isSearched ? LEAF_COST : FILTER_COST);
         if (newestFirst) before = resumeOffset;
         else from = resumeOffset;
       }
@@ -122,6 +140,22 @@ export class KeySearch {
     indexing?.catch(() => {}); // a search that waits for it gets the error
     const matches = { offsets, resumeOffset: newestFirst ? before : from, indexing, work };
     return latestBefore === undefined ? parts.unindexed.addTo(matches, query) : matches;
+  }
+
+  /** The whole result of a list. @returns undefined if the range has many keys, or some records are not indexed */
+  async #listNarrow(range: KeyRange, query: KeyQuery, latestBefore: number) {
+    const { from, before, max, withTombstones } = query;
+    const offsets = { from, before: latestBefore };
+    const keysMax = Math.min(max + 1, NARROW_KEYS_MAX);
+    const keys = await this.latestAfter(range, BEFORE_ALL_KEYS, keysMax, offsets, undefined);
+    if (keys === UNKNOWN) return undefined;
+    const { startOffset, transactions } = this.#state;
+    if (this.#parts.unindexed.lastBetween(startOffset, latestBefore, transactions.aborted))
+      return undefined;
+    const selection = new Selection(from, before, max, true);
+    for (const { value, isMarked } of keys)
+      if (selection.wants(value) && (withTombstones || !isMarked)) selection.add(value);
+    return matchesOf(selection.finish(), selection, query);
   }
 
   /** Searches the part that has `offset`. @returns undefined if it was dropped */
@@ -240,7 +274,8 @@ export class KeySearch {
         return UNKNOWN;
       }
       const [low, high] = [Math.max(from, part.first, state.startOffset), end];
-      if (common === undefined || !part.rulesOut(common)) {
+      const isSearched = common === undefined || !part.rulesOut(common);
+      if (isSearched) {
         let lasts: number[] = [];
         const search = async (sorted: SortedKeys) => {
           lasts = await sorted.findLast(wanted, low, high);
@@ -258,6 +293,8 @@ export class KeySearch {
           wanted = missing.map((at) => keys[at]!);
         }
       }
+      if (missing.length > 0 && low > from && part instanceof StoredKeyFile)
+        pay(part, isSearched ? LEAF_COST + missing.length * part.missCost : FILTER_COST);
       end = low;
     }
     return found;
@@ -268,21 +305,75 @@ export class KeySearch {
     range: KeyRange,
     after: KeyRange,
     max: number,
-    { from, before }: OffsetRange,
+    offsets: OffsetRange,
     wait: WaitForIndex,
   ): Promise<KeyRange[] | typeof UNKNOWN> {
+    const listed = await this.#listAfter(range, after, max, offsets, wait, false);
+    return listed === UNKNOWN ? UNKNOWN : listed.map(({ key }) => key);
+  }
+
+  /** See `KeyIndex.latestAfter`. @param wait without it, the search gives up at a missing part, or when it has `max` keys */
+  async latestAfter(
+    range: KeyRange,
+    after: KeyRange,
+    max: number,
+    offsets: OffsetRange,
+    wait: WaitForIndex | undefined,
+  ): Promise<ListedKey[] | typeof UNKNOWN> {
+    const listed = await this.#listAfter(range, after, max, offsets, wait, true);
+    if (listed === UNKNOWN) return UNKNOWN;
+    const from = Math.max(offsets.from, this.#state.startOffset);
+    const hidden: ListedKey[] = [];
+    for (const one of listed) {
+      if (one.value < from) one.value = NONE;
+      else if (one.value >= offsets.before || !this.#isCommitted(one.value)) hidden.push(one);
+    }
+    if (hidden.length === 0) return listed;
+    const keys = hidden.map(({ key }) => key);
+    const lasts = await this.findLast(keys, offsets, wait ?? NEVER_WAIT);
+    if (lasts === UNKNOWN) return UNKNOWN;
+    const ofTombstones = keys.map(tombstonesOfListed);
+    const deletions = await this.findLast(
+      ofTombstones,
+      offsets,
+      wait ?? NEVER_WAIT,
+      EVERY_TOMBSTONE.all,
+    );
+    if (deletions === UNKNOWN) return UNKNOWN;
+    for (const [at, one] of hidden.entries())
+      [one.value, one.isMarked] = [lasts[at]!, deletions[at]! >= lasts[at]!];
+    return listed;
+  }
+
+  /** Each key has its highest value in the newest part that lists it. See {@link latestAfter}, and `Parts.use`. */
+  async #listAfter(
+    range: KeyRange,
+    after: KeyRange,
+    max: number,
+    { from, before }: OffsetRange,
+    wait: WaitForIndex | undefined,
+    isExact: boolean,
+  ): Promise<ListedKey[] | typeof UNKNOWN> {
     const parts = this.#parts;
-    let keys: KeyRange[] = [];
+    let keys: ListedKey[] = [];
     for (let end = before; end > Math.max(from, this.#state.startOffset);) {
       const part = parts.partAt(end - 1);
       if (part === undefined) {
-        if (await this.#index(end - 1, wait)) continue;
+        if (wait !== undefined && (await this.#index(end - 1, wait))) continue;
         return UNKNOWN;
       }
-      const search = async (sorted: SortedKeys) => {
-        keys = firstOfBoth(keys, await sorted.keysAfter(range, after, max), max);
-      };
-      if (await parts.use(part, false, search)) end = part.first;
+      const isSearched = !part.rulesOut(range);
+      if (isSearched) {
+        let own: ListedKey[] = [];
+        const search = async (sorted: SortedKeys) => {
+          own = await sorted.keysAfter(range, after, max);
+        };
+        if (!(await parts.use(part, isExact, search))) continue;
+        keys = firstOfBoth(keys, own, max);
+        if (wait === undefined && keys.length === max) return UNKNOWN;
+      }
+      if (part.first > from) pay(part, isSearched ? LEAF_COST + keys.length : FILTER_COST);
+      end = part.first;
     }
     return keys;
   }
@@ -301,14 +392,20 @@ export class KeySearch {
   }
 }
 
-/** Merges two sorted lists of single keys, without repetitions. */
-function firstOfBoth(left: KeyRange[], right: KeyRange[], max: number): KeyRange[] {
-  const keys: KeyRange[] = [];
+/** A search has needed this part and the one before it. See `paid-merges.ts`. */
+function pay(part: Part, cost: number): void {
+  if (part instanceof StoredKeyFile) part.paidCost += cost;
+}
+
+/** Merges two sorted lists. Of a key that both have, it keeps the left one. */
+function firstOfBoth(left: ListedKey[], right: ListedKey[], max: number): ListedKey[] {
+  if (left.length === 0 || right.length === 0) return left.length === 0 ? right : left;
+  const keys: ListedKey[] = [];
   for (let [leftAt, rightAt] = [0, 0]; keys.length < max;) {
     const [one, other] = [left[leftAt], right[rightAt]];
     if (one === undefined || other === undefined)
       return [...keys, ...left.slice(leftAt), ...right.slice(rightAt)].slice(0, max);
-    const place = one.locate(other.bytes, other.start, other.end);
+    const place = one.key.locate(other.key.bytes, other.key.start, other.key.end);
     keys.push(place < 0 ? other : one);
     if (place >= 0) leftAt += 1;
     if (place <= 0) rightAt += 1;

@@ -308,7 +308,7 @@ export class PartitionKeyedRecords implements KeyedRecords {
     for (let awaited: KeyMatches["work"][] = []; ;) {
       const rest = newestFirst ? { before: resumeOffset } : { from: resumeOffset };
       const matches = await this.#find(
-        { ...query, ...rest, max: query.max - offsets.length },
+        { ...query, ...rest, max: query.max - offsets.length, hasWaited: awaited.length > 0 },
         dueMs,
       );
       if (matches === undefined) break;

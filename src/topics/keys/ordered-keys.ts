@@ -7,14 +7,7 @@ import { singleRun } from "../records/runs.ts";
 import { waitingRangeOf } from "../state/erasure-point.ts";
 import type { PartitionState } from "../state/partition-state.ts";
 import { findDeleted } from "./deleted-records.ts";
-import {
-  EVERY_TOMBSTONE,
-  INDEXED_KEY_BYTES_MAX,
-  recordsOfKey,
-  recordsOfPrefix,
-  stemOf,
-  tombstonesOfListed,
-} from "./key-format.ts";
+import { INDEXED_KEY_BYTES_MAX, recordsOfKey, recordsOfPrefix, stemOf } from "./key-format.ts";
 import type { KeyIndex } from "./key-index.ts";
 import { UNKNOWN, type WaitForIndex } from "./key-query.ts";
 import { hasKey } from "./keyed-run.ts";
@@ -67,8 +60,8 @@ interface Listed {
 }
 
 /**
- * See {@link KeyWalk}. It takes the next keys from every part of the index, and looks up their last offsets and their last
- * tombstones. The index orders long keys only by their first bytes, their *stem*. The keys that share a stem are therefore
+ * See {@link KeyWalk}. It takes the next keys and their last offsets from every part of the index.
+ * The index orders long keys only by their first bytes, their *stem*. The keys that share a stem are therefore
  * covered only when the walk has passed all of them.
  */
 export class OrderedKeys implements KeyWalk {
@@ -117,16 +110,11 @@ export class OrderedKeys implements KeyWalk {
     const { latestBefore, until } = this.#query;
     const offsets = { from: state.startOffset, before: latestBefore };
     const max = Math.min(STEP_KEYS_MAX, keysMax + this.#deletedCount);
-    const found = await index.keysAfter(this.#range, this.#last, max, offsets, wait);
+    const found = await index.latestAfter(this.#range, this.#last, max, offsets, wait);
     if (found === UNKNOWN) return false;
     const keys = found.filter(
-      (one) => until.length === 0 || Buffer.compare(stemOf(one), until) < 0,
+      ({ key }) => until.length === 0 || Buffer.compare(stemOf(key), until) < 0,
     );
-    const lasts = await index.findLast(keys, offsets, wait);
-    if (lasts === UNKNOWN) return false;
-    const ofTombstones = keys.map(tombstonesOfListed);
-    const deletions = await index.findLast(ofTombstones, offsets, wait, EVERY_TOMBSTONE.all);
-    if (deletions === UNKNOWN) return false;
     // A record whose key is unknown may have any key, and supersede any older record.
     const { aborted } = state.transactions;
     const corrupt = index.unindexed.lastBetween(state.startOffset, latestBefore, aborted);
@@ -135,12 +123,12 @@ export class OrderedKeys implements KeyWalk {
       repair.catch(() => {}); // a walk that waits for it gets the error
       return (await wait(repair)) && (await this.#list(keysMax, wait));
     }
-    this.#waiting = keys.map((key, at) => {
-      const offset = elementAt(lasts, at);
-      return { key, offset: offset > elementAt(deletions, at) ? offset : NONE };
-    });
+    this.#waiting = keys.map(({ key, value, isMarked }) => ({
+      key,
+      offset: isMarked ? NONE : value,
+    }));
     this.#deletedCount += this.#waiting.filter(({ offset }) => offset === NONE).length;
-    this.#last = keys.at(-1) ?? this.#last;
+    this.#last = keys.at(-1)?.key ?? this.#last;
     this.#isEnded = keys.length < max;
     return true;
   }

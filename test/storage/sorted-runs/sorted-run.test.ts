@@ -40,13 +40,19 @@ function encode(entries: readonly Entry[], label = LABEL): Uint8Array {
   return concat(writer.finish());
 }
 
-async function open(content: Uint8Array, cache = NO_BLOCK_CACHE) {
+async function open(content: Uint8Array, cache = NO_BLOCK_CACHE, isCached = () => false) {
   const [bytes, reads] = [bytesInMemory(content), { count: 0 }];
   const read: typeof bytes.read = (target, at) => {
     reads.count += 1;
     return bytes.read(target, at);
   };
-  const run = await SortedRun.open({ ...bytes, read }, cache);
+  const tryRead: typeof bytes.tryRead = (target, start, length, at) => {
+    const isHit = isCached();
+    if (isHit) target.set(content.subarray(at, at + length), start);
+    else target.fill(0xa5, start, start + length);
+    return isHit;
+  };
+  const run = await SortedRun.open({ ...bytes, read, tryRead }, cache);
   /** The number of reads since the last call. */
   const takeReads = () => {
     const { count } = reads;
@@ -110,6 +116,16 @@ for (const seed of shareOfTier(seedsFromEnv(6), 2)) {
         some.map((one) => highest.get(one) ?? -1),
       );
 
+      const after = random(2) === 0 ? "" : someKey();
+      const following = new Map(
+        matching.filter((one) => one.key > after).map((one) => [one.key, one]),
+      );
+      const listed = await keys.keysAfter(rangeOf(key, isPrefix), rangeOf(after), max);
+      assert.deepEqual(
+        listed.map((one) => ({ ...one, key: Buffer.from(one.key.bytes).toString("latin1") })),
+        [...following.values()].sort((one, other) => (one.key < other.key ? -1 : 1)).slice(0, max),
+      );
+
       const isHidden = random(2) === 0 ? undefined : (value: number) => value % 3 === 0;
       const visible = matching.filter(({ value }) => value < end && !isHidden?.(value));
       const lasts = new Map(visible.map((one) => [one.key, one]));
@@ -142,7 +158,7 @@ for (const seed of shareOfTier(seedsFromEnv(6), 2)) {
         entries.push(entry);
         add(buffer, entry);
       }
-      const { run } = await open(encode(entries.slice(first)), cache);
+      const { run } = await open(encode(entries.slice(first)), cache, () => random(2) === 0);
       runs.push(run);
       for (let round = 0; round < 4; round += 1) await check(run, entries.slice(first));
       for (let round = 0; round < 4; round += 1) await check(buffer, entries);
@@ -151,7 +167,7 @@ for (const seed of shareOfTier(seedsFromEnv(6), 2)) {
     const parts: Uint8Array[] = [];
     for await (const some of mergeRuns(runs, new RunWriter(base, LABEL), keeps))
       parts.push(...some);
-    const { run } = await open(concat(parts), cache);
+    const { run } = await open(concat(parts), cache, () => random(2) === 0);
     const kept = entries.filter(({ value }) => keeps(value));
     assert.deepEqual([run.footer.valueCount, run.lowest], [kept.length, kept[0]?.value]);
     await run.check();
@@ -180,6 +196,16 @@ test("a look-up reads one leaf and its fences, also of a key that spans sections
   });
   assert.equal(Math.max(...found), 699_999);
   assert.ok(takeReads() < 7);
+});
+
+test("a search of the page cache waits for no read, and finds damage", async () => {
+  const content = encode(numbered(5_000, (at) => `key ${at}`));
+  const { run, takeReads } = await open(content, NO_BLOCK_CACHE, () => true);
+  for (let at = 0; at < 2_000; at += 1)
+    assert.deepEqual(await run.findLast([rangeOf(`key ${at}`)], 0, 5_000), [at]);
+  assert.equal(takeReads(), 0);
+  content[9] = (content[9] ?? 0) ^ 4;
+  await assert.rejects(run.findLast([rangeOf("key 0")], 0, 5_000), DAMAGED);
 });
 
 test("a buffer passes only the keys that have a wanted value", async () => {
