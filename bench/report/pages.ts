@@ -7,6 +7,7 @@ import { sectionsOf as apiSections, methodOf, versionOf } from "../compare/table
 import { RESULTS_PATH as JOBS_PATH, sectionsOf as jobSections } from "../jobs/report.ts";
 import { RESULTS_DIR, resultsPath } from "../kafka/publish.ts";
 import { overviewOf, steadySections } from "../kafka/tables.ts";
+import { LIBRARIES_PATH, libraryTableOf } from "../keys/library-report.ts";
 import {
   EXPIRY_PATH,
   expiryTableOf,
@@ -42,6 +43,7 @@ const TABLES = [
   },
   { name: "archive", path: ARCHIVE_RESULTS_PATH, tableOf: archiveTableOf },
   { name: "keys", path: KEYS_PATH, tableOf: keyTables },
+  { name: "libraries", path: LIBRARIES_PATH, tableOf: libraryTableOf },
   { name: "prefixes", path: PREFIXES_PATH, tableOf: prefixTablesOf },
   { name: "expiry", path: EXPIRY_PATH, tableOf: expiryTableOf },
   { name: "streams", path: STREAMS_PATH, tableOf: streamTable },
