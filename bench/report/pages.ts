@@ -84,8 +84,9 @@ export function findInconsistentResults(): string[] {
   const machineAt = (path: string) => read(path).run.machine.split(", load")[0];
   const [version, machine] = [versionAt(API_PATH), machineAt(API_PATH)];
   const pauses = readResults(PAUSES_PATH);
-  // Keys do not expire in 0.22.0.
-  const tables = TABLES.filter(({ path }) => path !== EXPIRY_PATH || version !== "0.22.0");
+  // Keys do not expire in 0.22.0, and its libraries do not combine look-ups.
+  const newer = version === "0.22.0" ? [EXPIRY_PATH, LIBRARIES_PATH] : [];
+  const tables = TABLES.filter(({ path }) => !newer.includes(path));
   const origins = [
     ...tables.map(({ path }) => [path, versionAt(path), version]),
     ...[...FAULTS.keys()].map((row) => {
