@@ -131,3 +131,14 @@ export class SystemRandom {
         return new Uint8Array(randomBytes(count));
     }
 }
+/** Runs code that uses a function of which Node.js warns that it is experimental. */
+export function withoutWarnings(work) {
+    const { emitWarning } = process;
+    process.emitWarning = () => undefined;
+    try {
+        return work();
+    }
+    finally {
+        process.emitWarning = emitWarning;
+    }
+}

@@ -2,7 +2,7 @@
 import { ByteWriter } from "../../base/bytes.js";
 import { partitionName, topicOfName } from "../../base/partitions.js";
 import { ConsumedRecord } from "../../client-core/consumed-record.js";
-import { contentsOf, decodePacked, FieldCursor, numberIn, optionalNumberIn } from "../../client-core/wire.js";
+import { contentsOf, decodePacked, FieldCursor, numberIn, optionalNumberIn, } from "../../client-core/wire.js";
 import { LogError } from "../log-error.js";
 import { Received } from "../values/values.js";
 import { openNamed } from "./named-partition.js";
