@@ -2,7 +2,13 @@ import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { ReadConsistency, ReadDirection } from "../../../../../src/gen/proglog/v1/record_pb.ts";
 import type { Feature } from "../actor-context.ts";
 import { describe, fromWire, type TopicHistory } from "../history.ts";
-import { deadlineUsOf, expiringOf, findOverdue, lastOf } from "../keys/deadlines.ts";
+import {
+  deadlineUsOf,
+  expiringOf,
+  findOverdue,
+  findOverdueInList,
+  lastOf,
+} from "../keys/deadlines.ts";
 import { RECORD_TOPICS } from "../topics.ts";
 
 /** No other actor writes these keys, so they live long enough to expire. */
@@ -69,7 +75,8 @@ export const KEY_TTLS: Feature = {
       const sinceUs = world.nowUs;
       const { value } = await world.attempt(() => call(topic, Buffer.from(key)));
       const latest = value?.map((one) => fromWire(one.offset, one.appendTimeUnixUs, one.record));
-      const problem = latest && findOverdue(topic, latest, sinceUs);
+      const judge = call === reads["A list"] ? findOverdueInList : findOverdue;
+      const problem = latest && judge(topic, latest, sinceUs);
       if (problem !== undefined) world.report(`${what} of ${topic} ${problem}`);
       return value !== undefined;
     };

@@ -46,13 +46,18 @@ export function findEarlyExpiry(
     : undefined;
 }
 
+/** The records whose transactions have been open since `sinceUs`, without the committed ones below `offset`. */
+function openSince(topic: TopicHistory, offset: number, sinceUs: number): Entry[] {
+  const ended = [...topic.between(offset, Infinity), ...topic.aborted.values()].filter(
+    (one) => (one.committedUs ?? one.abortedUs ?? 0) >= sinceUs,
+  );
+  return [...topic.undecided.values(), ...ended];
+}
+
 /** Whether the key was due all the time since then. It does not expire while an open transaction has a record of it. */
 export function isOverdue(topic: TopicHistory, entry: Entry, sinceUs: number): boolean {
   if (deadlineUsOf(entry) + topic.clockErrorUs >= sinceUs) return false;
-  const ended = [...topic.between(entry.offset, Infinity), ...topic.aborted.values()].filter(
-    (one) => (one.committedUs ?? one.abortedUs ?? 0) >= sinceUs,
-  );
-  return [...topic.undecided.values(), ...ended].every(({ key }) => key !== entry.key);
+  return openSince(topic, entry.offset, sinceUs).every(({ key }) => key !== entry.key);
 }
 
 /** Judges the latest records of keys, as a read that began at `sinceUs` has returned them. */
@@ -65,4 +70,26 @@ export function findOverdue(
   const overdue = stored.find((one) => isOverdue(topic, one, sinceUs));
   const lateMs = overdue && (sinceUs - deadlineUsOf(overdue)) / 1_000;
   return overdue && `shows ${describe(overdue)}, ${lateMs} ms after its deadline`;
+}
+
+/** As {@link findOverdue}, for a list with the default consistency, which may stop at an open transaction of Kafka. */
+export function findOverdueInList(
+  topic: TopicHistory,
+  listed: readonly Entry[],
+  sinceUs: number,
+): string | undefined {
+  const judged = listed.filter((one) => !mayStopBeforeNext(topic, one, sinceUs));
+  return findOverdue(topic, judged, sinceUs);
+}
+
+/** Whether the next record of the key exists behind such a transaction. An erasing tombstone hides the key even from there. */
+function mayStopBeforeNext(topic: TopicHistory, { key, offset }: Entry, sinceUs: number): boolean {
+  const next = topic.between(offset + 1, Infinity).find((one) => one.key === key);
+  if (next === undefined) return false;
+  const during = [topic.before(sinceUs), ...topic.moments.filter((one) => one.timeUs >= sinceUs)];
+  if (next.erases && during.every((one) => one.erasesKeys)) return false;
+  return openSince(topic, offset, sinceUs).some(
+    (one) =>
+      one.offset > offset && one.offset < next.offset && !topic.nativeOffsets.has(one.offset),
+  );
 }

@@ -18,7 +18,7 @@ import {
   RECORD_IDS,
   type TopicHistory,
 } from "../history.ts";
-import { findOverdue } from "./deadlines.ts";
+import { findOverdueInList } from "./deadlines.ts";
 import { ErasureFloor } from "./erasure-floor.ts";
 import { pickPrefix } from "./names.ts";
 
@@ -215,7 +215,7 @@ export class KeyReader {
     const problem =
       findUncommitted(topic, listed, firstOffset, readOffset) ??
       findListDifference(topic, listed, live, request.omitValues) ??
-      findOverdue(topic, listed, sinceUs) ??
+      findOverdueInList(topic, listed, sinceUs) ??
       floor.findDeleted(listed) ??
       floor.findReturned(listed);
     if (problem !== undefined) world.report(`${what} ${problem}`);
