@@ -320,13 +320,19 @@ export class KeySearch {
     offsets: OffsetRange,
     wait: WaitForIndex | undefined,
   ): Promise<ListedKey[] | typeof UNKNOWN> {
+    const { forgottenEnd } = this.#state.transactions;
     const listed = await this.#listAfter(range, after, max, offsets, wait, true);
     if (listed === UNKNOWN) return UNKNOWN;
+    // An aborted record that was forgotten after the search of its part would pass for a committed one.
+    const isHidden = (offset: number) =>
+      offset >= offsets.before ||
+      (offset >= forgottenEnd && offset < this.#state.transactions.forgottenEnd) ||
+      !this.#isCommitted(offset);
     const from = Math.max(offsets.from, this.#state.startOffset);
     const hidden: ListedKey[] = [];
     for (const one of listed) {
       if (one.value < from) one.value = NONE;
-      else if (one.value >= offsets.before || !this.#isCommitted(one.value)) hidden.push(one);
+      else if (isHidden(one.value)) hidden.push(one);
     }
     if (hidden.length === 0) return listed;
     const keys = hidden.map(({ key }) => key);

@@ -288,6 +288,38 @@ test("a list reads only the records that it returns, and few leaves of a long hi
   await topic.replica.close();
 });
 
+test("a list keeps a key whose aborted record is forgotten during the search", async () => {
+  const fs = new SimFileSystem(makeRandom(1));
+  const topic = await KeyedTopic.open(fs, { fileRecords: 4, keyBytesMax: MIB });
+  const transact = (command: TransactionCommand) => topic.apply({ kind: "transaction", command });
+  const key = { coordinatorId: 1, number: 1 };
+  const opening = { owner: "", producer: undefined, seenEndedCount: 0 };
+  topic.append(["a", "x", "x", "x", "x"]);
+  topic.appendRecords(encode([{ key: "a" }]), { key, opening });
+  transact({ kind: "end", key, isCommitted: false });
+  // It waits first for the newest keys, and then for the file before them.
+  let waitCount = 0;
+  const wait = async (indexing: Promise<void>) => {
+    await indexing;
+    waitCount += 1;
+    if (waitCount !== 2) return true;
+    transact({ kind: "erase-aborted", endOffset: 6 });
+    await topic.save();
+    await clean(
+      topic.replica,
+      plainHost(fs, async () => void (await topic.save())),
+    );
+    transact({ kind: "forget-aborted", endOffset: 6 });
+    return true;
+  };
+  const bounds = { after: EMPTY_BYTES, until: EMPTY_BYTES, latestBefore: 6 };
+  const query = { key: Buffer.from("a"), isPrefix: true, ...bounds };
+  const step = await new OrderedKeys(topic.replica, query).next(10, MIB, wait);
+  assert.equal(topic.replica.state.transactions.forgottenEnd, 6);
+  assert.deepEqual(step !== UNKNOWN && step.records.map(({ offsets }) => offsets[0]), [0]);
+  await topic.replica.close();
+});
+
 test("a list looks each key up once, however many files have it", async (t) => {
   const keys = Array.from({ length: 1_200 }, (_, at) => `ann/${at % 10}`);
   const { topic } = await indexed(keys, 100);
