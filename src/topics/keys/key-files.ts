@@ -434,9 +434,9 @@ export class KeyFiles {
     }
     let lasts = this.all();
     for (let level = 1; level < this.levelCount; level += 1) {
-      lasts = lasts.filter(({ end }) => end === this.firstOf(end, level));
-      for (const { end } of lasts) {
-        const range = this.#rangeAt(end - 1, level);
+      lasts = lasts.filter(({ first, end }) => first < this.firstOf(end, level));
+      for (const { first } of lasts) {
+        const range = this.#rangeAt(first, level);
         this.#startJoin(range, removals, () => this.#joinOf(range, removals));
       }
     }
@@ -519,12 +519,16 @@ export class KeyFiles {
     return files;
   }
 
-  /** The merge of all files in a range. Undefined if one of them is missing or not fit, or if the range is one file already. */
+  /**
+   * The merge of all files within a range. Spans that cross its ends are left out, since they may be far larger.
+   * @returns undefined if a file is missing or not fit, or if they are one file already
+   */
   #joinOf(range: Extent, removals: Removals): Join | undefined {
-    const parts = this.#currentIn(range, removals.startOffset) ?? [];
-    const isFit = (part: StoredKeyFile) =>
-      contains(range, part) && !contains(part, range) && isMergeable(part, removals);
-    return parts.length > 0 && parts.every(isFit) ? { ...range, parts } : undefined;
+    const files = this.#currentIn(range, removals.startOffset) ?? [];
+    const parts = files.filter((file) => contains(range, file));
+    if (parts.length === 0 || !parts.every((part) => isMergeable(part, removals))) return undefined;
+    const extent = parts.length === files.length ? range : extentOfChain(parts);
+    return contains(elementAt(parts, 0), extent) ? undefined : { ...extent, parts };
   }
 
   /** The partial files to be merged next, in the range of level 0 that begins at `first`. */
@@ -570,7 +574,10 @@ export class KeyFiles {
         await release();
       };
       const sizeBytes = runs.reduce((sum, { footer }) => sum + footer.sectionsBytes, 0);
-      return await this.#save(merged, sizeBytes, content());
+      const isSaved = await this.#save(merged, sizeBytes, content());
+      // A part may have become outdated when it was too late to give up.
+      merged.isOutdated ||= parts.some(({ isOutdated }) => isOutdated);
+      return isSaved;
     } catch (error) {
       if (!(error instanceof DamagedRunError)) throw error;
       if (!parts.some(({ isOutdated }) => isOutdated))

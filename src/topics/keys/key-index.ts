@@ -268,6 +268,8 @@ export class KeyIndex implements Parts {
   /** Has the files replaced that list removed records, and starts the merges that have waited for transactions or reads. */
   async #followRemovals(): Promise<void> {
     const [files, { removals }] = [this.#files, this];
+    // This comes first, or a merge that fails every time would keep the outdated files.
+    await files.dropReplaced(removals);
     const nowMs = this.#options.clock.monotonicMs();
     files.merge(removals);
     const hasDead = ({ facts }: KeyBuffer) =>
@@ -299,7 +301,6 @@ export class KeyIndex implements Parts {
     }
     // The searches of erasures, deadlines and IDs are a part of writing.
     if (this.#wasRead) files.mergePaid(removals);
-    await files.dropReplaced(removals);
   }
 
   /** The cleaner has removed these records. Compaction has its own rule for key files. */

@@ -2,6 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { spansOf } from "../../../src/base/bytes.ts";
+import { ERASE_ON } from "../../../src/base/setting-definitions.ts";
 import { toPosition } from "../../../src/base/units.ts";
 import type { FileSystem } from "../../../src/platform/file-system.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
@@ -9,6 +11,7 @@ import { recordsOfKey } from "../../../src/topics/keys/key-format.ts";
 import { ALWAYS_WAIT } from "../../../src/topics/keys/key-query.ts";
 import { readFile } from "../../storage/fixture.ts";
 import { makeRandom } from "../../support/prng.ts";
+import { clean, plainHost, toBody } from "../cleanup/mirror.ts";
 import { KeyedTopic } from "./keyed-topic.ts";
 
 const OPTIONS = { fileRecords: 10, keyBytesMax: 1_000_000 };
@@ -84,8 +87,7 @@ async function openMerged() {
 test("appends merge their files beside one that reads have merged, and then with it", async () => {
   const { fs, topic } = await openMerged();
   await appendUpTo(topic, 485);
-  const files = await keyFiles(fs);
-  assert.deepEqual([files.length, files[0], files.at(-1)], [14, "0-2.part-200", "320-1"]);
+  assert.deepEqual(await keyFiles(fs), ["0-2.part-200", "200-1.part-120", "320-1"]);
   await appendUpTo(topic, 645);
   assert.deepEqual(await keyFiles(fs), ["0-2"]);
   await lookUpAll(topic);
@@ -146,5 +148,68 @@ test("a merge that a full disk has refused keeps its parts, and must be paid for
   await lookUp(topic, 0, 100);
   await topic.catchUp();
   assert.deepEqual(await keyFiles(fs), ["0-1.part-30"]);
+  await topic.replica.close();
+});
+
+test("the files stay few although reads merge them across the end of every range", async () => {
+  const { fs, topic } = await openMerged();
+  for (const end of [320, 480]) {
+    await appendUpTo(topic, end + 15);
+    await lookUp(topic, end - 5, 40);
+    await topic.catchUp();
+  }
+  const files = await keyFiles(fs);
+  assert.ok(files.length <= 5, files.join(" "));
+  await lookUpAll(topic);
+  await topic.replica.close();
+});
+
+/** Deletes "key 7", erases it and removes its tombstone. It does not wait for merges. */
+async function eraseKey(fs: FileSystem, topic: KeyedTopic): Promise<void> {
+  const host = plainHost(fs, async () => void (await topic.save()));
+  topic.apply({ kind: "settings", changes: { eraseDeletedKeys: ERASE_ON }, cleared: [] });
+  topic.appendRecords(spansOf([toBody({ key: "key 7", value: undefined })]));
+  const before = topic.status().nextOffset;
+  topic.apply({ kind: "erase-keys", endOffset: before });
+  await clean(topic.replica, host);
+  topic.apply({ kind: "note-erased", before, markedFrom: before, postponed: [] });
+  topic.apply({ kind: "remove-tombstones", mark: before });
+  await clean(topic.replica, host);
+  while ((await topic.replica.keys.catchUp(async () => {})) === "advanced");
+}
+
+async function listsErasedKey(topic: KeyedTopic): Promise<boolean> {
+  for (let round = 0; round < 2; round += 1) await topic.catchUp();
+  const [key, range] = [recordsOfKey(Buffer.from("key 7")), { from: 0, before: 10 }];
+  return (await topic.replica.keys.findLast([key], range, ALWAYS_WAIT))[0] === 7;
+}
+
+test("an erased key leaves a merged file although its successors cannot be merged", async () => {
+  const { fs, topic } = await openMerged();
+  const open = fs.open.bind(fs);
+  fs.open = (path, options) =>
+    path.endsWith("-1.keys.tmp") ? Promise.reject(new Error("No space")) : open(path, options);
+  await eraseKey(fs, topic);
+  assert.equal(await listsErasedKey(topic), false);
+  await topic.replica.close();
+});
+
+test("a key that is erased while a merged file is being synced does not stay in it", async () => {
+  const { fs, topic } = await openWith(35);
+  const [renaming, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const rename = fs.rename.bind(fs);
+  fs.rename = async (from, to) => {
+    if (to.endsWith("-1.part-30.keys")) {
+      renaming.resolve();
+      await resumed.promise;
+    }
+    await rename(from, to);
+  };
+  await lookUp(topic, 0, 100);
+  await topic.replica.keys.catchUp(async () => {});
+  await renaming.promise;
+  await eraseKey(fs, topic);
+  resumed.resolve();
+  assert.equal(await listsErasedKey(topic), false);
   await topic.replica.close();
 });
