@@ -46,6 +46,11 @@ export function withoutOmitted(
   return source.without(offsets);
 }
 
+/** The server's own tombstones have no ID, so their place stands for it. */
+function idOf(source: TopicHistory, { cause, content, offset }: Entry): string {
+  return cause === undefined ? content : `${source.id} at ${offset}`;
+}
+
 /** Whether the restore has each committed record, by ID. It leaves out those that retention or compaction may have removed, and canceled ones. */
 export function findPresence(parts: readonly RestoredPart[]): Map<string, boolean> {
   const presence = new Map<string, boolean>();
@@ -53,7 +58,7 @@ export function findPresence(parts: readonly RestoredPart[]): Map<string, boolea
     const offsets = new Set(records.map(({ offset }) => offset));
     const latest = new Map(records.map((entry) => [entry.key, entry]));
     for (const entry of source.between(firstOffset, source.now.logEndOffset)) {
-      const { content, key, offset } = entry;
+      const { key, offset } = entry;
       const isUnknown =
         !offsets.has(offset) &&
         offset < nextOffset &&
@@ -62,7 +67,8 @@ export function findPresence(parts: readonly RestoredPart[]): Map<string, boolea
       // An earlier restore may have copied only a part of a transaction.
       const isInherited = source.origin?.source.entries.get(offset) === entry;
       const isCanceled = !offsets.has(offset) && source.mayBeCanceled(entry);
-      if (!isUnknown && !isInherited && !isCanceled) presence.set(content, offsets.has(offset));
+      if (!isUnknown && !isInherited && !isCanceled)
+        presence.set(idOf(source, entry), offsets.has(offset));
     }
   }
   return presence;
@@ -86,7 +92,7 @@ export function findSplit(
     for (const { topic, key, readOffset } of reads) {
       const read = topic.between(0, readOffset).findLast((one) => one.key === key);
       const isAtCut = parts.some(({ source, cutUs }) => source === topic && cutUs !== undefined);
-      if (isAtCut && read !== undefined && presence.get(read.content) === false)
+      if (isAtCut && read !== undefined && presence.get(idOf(topic, read)) === false)
         return `has restored ${name} without ${describe(read)} of ${topic}, which it has read`;
     }
   }
