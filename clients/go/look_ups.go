@@ -61,7 +61,6 @@ type lane struct {
 }
 
 type waiter struct {
-	ctx  context.Context
 	keys [][]byte
 	// ready is closed when the look-up has its records, or must make its own call and then call end.
 	ready   chan struct{}
@@ -80,7 +79,7 @@ func (l *lookUps) run(ctx context.Context, t *Topic, keys [][]byte) ([]*StoredRe
 	isAlone := l.count.Add(1) == 1
 	defer l.count.Add(-1)
 	if id, ok := l.laneOf(ctx, t, keys, isAlone); ok {
-		w := l.join(ctx, id, t, keys)
+		w := l.join(id, t, keys)
 		select {
 		case <-w.ready:
 		case <-ctx.Done():
@@ -128,9 +127,9 @@ func (l *lookUps) laneOf(ctx context.Context, t *Topic, keys [][]byte, isAlone b
 	return id, err == nil
 }
 
-func (l *lookUps) join(ctx context.Context, id laneID, t *Topic, keys [][]byte) *waiter {
+func (l *lookUps) join(id laneID, t *Topic, keys [][]byte) *waiter {
 	// The request may outlive a look-up that is canceled.
-	w := &waiter{ctx: ctx, keys: make([][]byte, len(keys)), ready: make(chan struct{})}
+	w := &waiter{keys: make([][]byte, len(keys)), ready: make(chan struct{})}
 	for at, key := range keys {
 		w.keys[at] = bytes.Clone(key)
 	}
@@ -247,11 +246,7 @@ func (l *lane) endRepeating() {
 // keys, so it returns none then, and each look-up gets its own error from its own call.
 func (l *lane) combine(waiters []*waiter) []*StoredRecord {
 	t, sent := l.topic, time.Now()
-	parent := context.Background()
-	if t.client.hasTokenFunc {
-		parent = context.WithoutCancel(waiters[0].ctx)
-	}
-	ctx, cancel := until(parent, t.client.life)
+	ctx, cancel := context.WithCancel(t.client.life)
 	defer cancel()
 	// After a deadline, the server would count as unavailable.
 	defer time.AfterFunc(l.patience(), cancel).Stop()
@@ -263,6 +258,10 @@ func (l *lane) combine(waiters []*waiter) []*StoredRecord {
 	err := t.inChosenPartition(func(name string) *Error {
 		request.Topic = name
 		c := &call{method: "LogService/GetLatest", leaderOf: name, request: request, response: &response}
+		if t.client.hasTokenFunc {
+			// The context of a canceled caller may belong to another user by now.
+			c.token = func(context.Context) (string, error) { return l.id.token, nil }
+		}
 		return t.client.transport.once(ctx, c)
 	})
 	if err != nil || len(response.Results) > len(request.Keys) {

@@ -100,3 +100,35 @@ func TestCanceledLookUpsLeaveTheirCallsAndNoLane(t *testing.T) {
 		t.Error(lanes)
 	}
 }
+
+// Some web frameworks reuse the context of a request that has ended for the next user.
+func TestCombinedCallsUseNoCallersContext(t *testing.T) {
+	type user struct{}
+	var combined atomic.Int64
+	topic := echoingTopic(t, func(r *http.Request, keys [][]byte) {
+		if len(keys) > 1 {
+			combined.Add(1)
+			if token := r.Header.Get("Authorization"); token != "Bearer guest" {
+				t.Errorf("a combined call has the token %q", token)
+			}
+		}
+	}, WithTokenFunc(func(ctx context.Context) (string, error) {
+		return ctx.Value(user{}).(*atomic.Value).Swap("admin").(string), nil
+	}))
+	var callers sync.WaitGroup
+	for range 32 {
+		callers.Go(func() {
+			for range 20 {
+				var token atomic.Value
+				token.Store("guest")
+				if _, err := topic.Latest(context.WithValue(t.Context(), user{}, &token), []byte("k")); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	callers.Wait()
+	if combined.Load() == 0 {
+		t.Error("no call was shared")
+	}
+}

@@ -53,6 +53,8 @@ type call struct {
 	end time.Time
 	// isUnsafe is true if the call must not be repeated after an unknown outcome.
 	isUnsafe bool
+	// token, if set, replaces the client's token function.
+	token func(context.Context) (string, error)
 	// sent is set to the start of the last attempt.
 	sent time.Time
 }
@@ -335,10 +337,14 @@ func (t *transport) exchangeWith(
 		header.Set(clusterIDHeader, clusterID)
 	}
 	header.Set(serverIDHeader, cmp.Or(id, "*")+minVersion)
+	getToken := c.token
+	if getToken == nil {
+		getToken = t.client.token
+	}
 	var usedToken string
 	// After a timeout during the survey, the call fails below without being sent.
-	if t.client.token != nil && limited.Err() == nil {
-		token, err := t.client.token(limited)
+	if getToken != nil && limited.Err() == nil {
+		token, err := getToken(limited)
 		usedToken = token
 		if err != nil && ctx.Err() != nil {
 			return nil, contextError(ctx, false)
@@ -369,8 +375,8 @@ func (t *transport) exchangeWith(
 	if wire, ok := sentError(sending, err); ok {
 		failure := serverError(wire)
 		// A token may expire during a long poll, when the token function already has its successor.
-		if failure.Reason == ReasonCredentialsExpired && t.client.token != nil {
-			token, err := t.client.token(limited)
+		if failure.Reason == ReasonCredentialsExpired && getToken != nil {
+			token, err := getToken(limited)
 			failure.Retryable = failure.Retryable || err == nil && token != usedToken
 		}
 		// The server learns the caller's deadline, and may notice it first.

@@ -107,3 +107,25 @@ test("look-ups share a call only if the token function gives them the same token
   for (const call of calls) call.respond();
   assert.equal((await Promise.all(results)).join(""), "aBcDe");
 });
+
+test("a combined call has the token of its look-ups, whatever the function returns later", async () => {
+  const user = new AsyncLocalStorage<{ token: string }>();
+  const { calls, sent, text } = await start(() => user.getStore()?.token ?? "nobody");
+  const as = (key: string, own = { token: "guest" }) => user.run(own, text, key);
+  const changing = { token: "guest" };
+  const results = [as("a")];
+  await turn();
+  results.push(as("b", changing));
+  await turn();
+  results.push(as("c"));
+  await turn();
+  results.push(as("d"), as("e"));
+  assert.deepEqual(await sent(), ["a", "b", "c"]);
+  // The end of this caller's call sends the waiting look-ups.
+  changing.token = "admin";
+  calls[1]?.respond();
+  assert.deepEqual(await sent(), ["a", "b", "c", "de"]);
+  assert.equal(calls[3]?.token, "Bearer guest");
+  for (const call of calls) call.respond();
+  assert.equal((await Promise.all(results)).join(""), "abcde");
+});

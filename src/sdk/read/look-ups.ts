@@ -62,9 +62,10 @@ class LookUps {
     try {
       if (this.#mayCombine(keys)) {
         // The function may return another token for each caller.
-        const token = calls.hasTokenFunction ? await calls.readToken() : "";
+        const token = calls.asksToken ? await calls.readToken() : undefined;
         of.signal.throwIfAborted();
-        turn = await this.#laneOf(of, token).join(keys, of.signal);
+        if (token !== undefined || !calls.asksToken)
+          turn = await this.#laneOf(of, token).join(keys, of.signal);
         if (Array.isArray(turn)) return turn;
       }
       const sentMs = calls.clock.monotonicMs();
@@ -85,7 +86,7 @@ class LookUps {
 
   #mayCombine(keys: readonly Uint8Array[]): boolean {
     const { calls, timeoutMs } = this.log;
-    if (calls.hasTokenFunction && this.#count === 1) return false;
+    if (calls.asksToken && this.#count === 1) return false;
     if (keys.length === 0 || keys.length > OWN_KEYS_MAX) return false;
     return timeoutMs > 2 * this.patienceMs && keys.every((key) => key[0] !== RESERVED_BYTE);
   }
@@ -94,18 +95,20 @@ class LookUps {
     const id = `${partition} ${token} ${name}`;
     let lane = this.lanes.get(id);
     if (lane === undefined) {
-      lane = new Lane(this, id, { name, partition });
+      lane = new Lane(this, id, { name, partition }, token);
       this.lanes.set(id, lane);
     }
     return lane;
   }
 }
 
-/** The look-ups that can share a call. It runs only in their asynchronous contexts, which the token function may read. */
+/** The look-ups that can share a call. */
 class Lane {
   readonly #owner: LookUps;
   readonly #id: string;
   readonly #target: Omit<LookUp, "signal">;
+  /** What the token function has given them. A call may start in the context of a caller that has another token by then. */
+  readonly #token: string | undefined;
   #waiting: Waiter[] = [];
   #callCount = 0;
   /** The look-ups of those calls. */
@@ -115,10 +118,16 @@ class Lane {
   #isSendQueued = false;
   #cancelTimer: (() => void) | undefined;
 
-  constructor(owner: LookUps, id: string, target: Omit<LookUp, "signal">) {
+  constructor(
+    owner: LookUps,
+    id: string,
+    target: Omit<LookUp, "signal">,
+    token: string | undefined,
+  ) {
     this.#owner = owner;
     this.#id = id;
     this.#target = target;
+    this.#token = token;
   }
 
   join(keys: readonly Uint8Array[], signal: AbortSignal): Promise<Turn> {
@@ -196,7 +205,7 @@ class Lane {
     for (const waiter of waiters) keys.push(...waiter.keys);
     let records: Records = [];
     try {
-      records = await readOnce(calls, of, keys, RESPONSE_BYTES_MAX);
+      records = await readOnce(calls, of, { token: this.#token }, keys, RESPONSE_BYTES_MAX);
       owner.noteCall(sentMs);
     } catch {
       // The error may concern only one of the keys. Each look-up gets its own from its own call.

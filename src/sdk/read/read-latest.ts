@@ -27,6 +27,7 @@ import {
   PARTITION_SNAPSHOT_TOPIC_ID_TAG,
 } from "../../gen/fields.ts";
 import { LogError } from "../log-error.ts";
+import type { CallExtras } from "../transport/fetch-calls.ts";
 import type { LogRecord } from "../types.ts";
 import { Received } from "../values/values.ts";
 import { openNamed } from "./named-partition.ts";
@@ -100,12 +101,14 @@ export function readLatest(
 export function readOnce(
   calls: Caller["calls"],
   { name: topic, partition, signal }: LookUp,
+  extras: CallExtras,
   keys: readonly Uint8Array[],
   bytesMax: number,
 ): Promise<(LogRecord | undefined)[]> {
   return openNamed(topic, partition, async (name) => {
     const request = encodeRequest(name, keys).u8(GET_LATEST_REQUEST_MAX_BYTES_TAG).varint(bytesMax);
-    const response = await calls.call("LogService/GetLatest", request.finish(), signal);
+    const method = "LogService/GetLatest";
+    const response = await calls.call(method, request.finish(), signal, 0, undefined, extras);
     return decodeRecords(response, true);
   });
 }

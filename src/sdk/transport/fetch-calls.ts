@@ -18,6 +18,8 @@ export const SLOW_LINE_BYTES_PER_MS = 32;
 
 /** What a caller may add to a request. */
 export interface CallExtras {
+  /** It is sent without asking the client's token function. */
+  readonly token?: string | undefined;
   readonly headers?: Readonly<Record<string, string>>;
   /** Whether the call may be given up when its server fails a health check. By default, its method decides. */
   readonly isRepeatable?: boolean;
@@ -63,6 +65,8 @@ export class FetchCalls implements ReadCalls {
   declare readonly urls: readonly string[];
   declare readonly servers: Servers<string>;
   readonly #token: ConnectOptions["token"] | (() => string | undefined);
+  /** The token comes from a function, which may return another one for each caller. */
+  declare readonly asksToken: boolean;
   /** `watchHealth` replaces it. */
   declare send: Fetch;
   /** Requests wait for this, which never rejects. */
@@ -81,6 +85,7 @@ export class FetchCalls implements ReadCalls {
     this.urls = urls;
     this.servers = new Servers(urls, toLogError);
     this.#token = token;
+    this.asksToken = typeof token === "function";
     this.send = fetch;
     this.clock = clock;
     this.random = random;
@@ -97,10 +102,11 @@ export class FetchCalls implements ReadCalls {
     signal?: AbortSignal,
     waitMs?: number,
     onSend?: () => void,
+    extras?: CallExtras,
   ): Promise<Uint8Array> {
     return this.#inTurn(signal, (server) => {
       onSend?.();
-      return this.#ask(server, method, request, signal, waitMs);
+      return this.#ask(server, method, request, signal, waitMs, extras);
     });
   }
 
@@ -117,11 +123,11 @@ export class FetchCalls implements ReadCalls {
     leftMs: number,
     format?: string,
     signal?: AbortSignal,
-    waitMs = 0,
+    waitMs?: number,
   ): Promise<Uint8Array> {
     const server = this.servers.current;
     try {
-      return await this.#ask(server, method, request, signal, waitMs, leftMs, format);
+      return await this.#ask(server, method, request, signal, waitMs, {}, leftMs, format);
     } catch (thrown) {
       if (!signal?.aborted) this.servers.leave(server, toLogError(thrown));
       throw thrown;
@@ -176,6 +182,7 @@ export class FetchCalls implements ReadCalls {
     request: Uint8Array,
     signal?: AbortSignal,
     waitMs = 0,
+    extras?: CallExtras,
     leftMs = Number.POSITIVE_INFINITY,
     format = "proto",
   ): Promise<Uint8Array> {
@@ -189,7 +196,15 @@ export class FetchCalls implements ReadCalls {
     // avoids Node.js's warning about many listeners on the caller's signal.
     const stop = signal && onAbort(AbortSignal.any([signal]), () => late.abort(signal.reason));
     try {
-      const answer = await this.post(server, method, format, request, late.signal, timeoutMs);
+      const answer = await this.post(
+        server,
+        method,
+        format,
+        request,
+        late.signal,
+        timeoutMs,
+        extras,
+      );
       return new Uint8Array(await answer.arrayBuffer());
     } catch (thrown) {
       throw toLogError(late.signal.reason ?? thrown, server);
@@ -218,7 +233,7 @@ export class FetchCalls implements ReadCalls {
     };
     if (timeoutMs) headers["connect-timeout-ms"] = `${timeoutMs}`;
     await this.loading;
-    const token = await this.readToken();
+    const token = extras?.token ?? (await this.readToken());
     if (token !== undefined) headers["authorization"] = `Bearer ${token}`;
     signal.throwIfAborted();
     let answer: Answer;
@@ -237,15 +252,11 @@ export class FetchCalls implements ReadCalls {
     throw decodeError(await answer.json().catch(() => {})) ?? strangerError(server, answer);
   }
 
-  get hasTokenFunction(): boolean {
-    return typeof this.#token === "function";
-  }
-
   /** @throws {LogError} */
   async readToken(): Promise<string | undefined> {
     let token: unknown;
     try {
-      token = typeof this.#token === "function" ? await this.#token() : this.#token;
+      token = this.asksToken ? await (this.#token as () => unknown)() : this.#token;
     } catch (cause) {
       const message = `Cannot get a token: ${textOf(cause)}`;
       throw new LogError(message, { code: "unauthenticated", cause });
