@@ -1,12 +1,15 @@
 import asyncio
-from collections.abc import Sequence
+import contextlib
+import threading
+from collections.abc import Awaitable, Callable, Sequence
 from contextvars import ContextVar
 
 import pytest
 
-from proglog import LogError, Topic, aio
+from proglog import LogError, Topic, _look_ups, aio
 from proglog._keys import Keys
 from proglog._records import Record
+from proglog._tasks import post
 
 KEYS = [f"k{number}" for number in range(10)]
 
@@ -52,10 +55,14 @@ def test_an_asynchronous_token_function_runs_for_each_look_up_in_its_context(
 ) -> None:
     user: ContextVar[str] = ContextVar("user")
     seen = set()
+    cached = ["any"]
 
-    async def token() -> str:
+    async def fetch() -> str:
         seen.add(user.get())
         raise OSError("no token")
+
+    def token() -> str | Awaitable[str]:
+        return cached[0] if cached else fetch()
 
     async def main() -> None:
         async def look_up(key: str) -> None:
@@ -64,7 +71,27 @@ def test_an_asynchronous_token_function_runs_for_each_look_up_in_its_context(
                 await log.topic(topic.name).latest([key])
 
         async with aio.connect(url, token=token) as log:
+            with contextlib.suppress(LogError):
+                await log.topic(topic.name).latest(KEYS)
+            cached.clear()
             await asyncio.gather(*map(look_up, KEYS))
 
     asyncio.run(main())
     assert (seen, combined) == (set(KEYS), [])
+
+
+def test_a_signal_handler_can_look_up_a_key_during_a_look_up(
+    topic: Topic, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    found: list[Record | None] = []
+
+    def post_and_interrupt(loop: asyncio.AbstractEventLoop, function: Callable[[], object]) -> None:
+        post(loop, function)
+        monkeypatch.undo()
+        found.extend(topic.latest(["of the handler"]))
+
+    monkeypatch.setattr(_look_ups, "post", post_and_interrupt)
+    program = threading.Thread(target=lambda: found.extend(topic.latest(["k"])), daemon=True)
+    program.start()
+    program.join(20)
+    assert found == [None, None]

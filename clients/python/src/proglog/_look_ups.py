@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+from collections import deque
 from collections.abc import Sequence
 from time import monotonic
 
@@ -81,10 +82,12 @@ class LookUps:
         self.patience = _PATIENCE_SECONDS_MIN
         self.lanes: dict[_Target, _Lane] = {}
         """Those with look-ups in progress."""
-        # The lock guards the rest. A signal handler may look up a key while its thread holds it.
-        self._lock = threading.RLock()
-        self._inbox: list[_Waiter] = []
-        self._is_announced = False
+        # The rest is shared without a lock. If a signal handler used the client while its thread
+        # held one, it would wait for the client's loop, and the loop for the lock.
+        self._inbox: deque[_Waiter] = deque()
+        self._round = 0
+        """It is incremented before the inbox is emptied."""
+        self._announced_round = -1
         self._announcer: asyncio.AbstractEventLoop | None = None
         self._is_closed = False
 
@@ -119,8 +122,7 @@ class LookUps:
 
     def close(self) -> None:
         """Refuse further look-ups. The others become tasks, or follow those that are."""
-        with self._lock:
-            self._is_closed = True
+        self._is_closed = True
         self._take()
 
     def note_call(self, sent_at: float) -> None:
@@ -133,24 +135,25 @@ class LookUps:
         return waiter.task
 
     def _add(self, waiter: _Waiter) -> None:
-        with self._lock:
-            if self._is_closed:
-                raise closed()
+        if not self._is_closed:
             self._inbox.append(waiter)
+        # `close` may have emptied the inbox in between.
+        if self._is_closed:
+            waiter.is_gone = True
+            raise closed()
 
     def _announce(self) -> None:
-        with self._lock:
-            self._announcer = None
-            if not self._is_announced:
-                post(self.loop, self._take)
-                self._is_announced = True
+        self._announcer = None
+        if (current := self._round) != self._announced_round:
+            post(self.loop, self._take)
+            self._announced_round = current
 
     def _take(self) -> None:
-        with self._lock:
-            inbox, self._inbox, self._is_announced = self._inbox, [], False
+        self._round += 1
         has_time = self.timeout > 2 * self.patience
         joined = set()
-        for waiter in inbox:
+        for _ in range(len(self._inbox)):
+            waiter = self._inbox.popleft()
             if waiter.is_gone:
                 continue
             if not (has_time and _may_combine(waiter.keys)):

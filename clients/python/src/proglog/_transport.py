@@ -134,8 +134,6 @@ class Options:
         self.timeout = to_positive_seconds(timeout, "timeout")
         self.waits_for_server = to_flag(waits_for_server, "wait_for_server")
         self.token = token if token is None or callable(token) else _check_token(token)
-        self.may_token_vary = False
-        """An asynchronous function sees each caller's context, so look-ups share no call."""
         self.credentials = Credentials(tls or TLS())
         has_no_secret = token is None and all(is_plain)
         self.is_direct = bool(direct)
@@ -145,7 +143,7 @@ class Options:
 class Transport:
     def __init__(self, options: Options, threads: Threads) -> None:
         token = options.token
-        self.options = options
+        self.has_token_function = callable(token)
         self.timeout = options.timeout
         self.waits_for_server = options.waits_for_server
         self.warn = Reporter(options.logger).warn

@@ -103,16 +103,13 @@ def connect(
         assert callable(token)
         result = await threads.run(token)
         if loop is None or not inspect.isawaitable(result):
-            options.may_token_vary = False
             return result
-        options.may_token_vary = True
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(_resolve(result), loop))
 
     if callable(token):
         check_function(token, "token", 0)
     source = get_token if callable(token) else token
     options = Options(urls, source, timeout, wait_for_server, direct, tls, logger)
-    options.may_token_vary = callable(token)
     return Log(Root(options, to_middleware(middleware, is_async=True)))
 
 
@@ -499,7 +496,8 @@ class Topic[V = Any](TopicHandle[V]):
         """Return the latest record of each key, or None for a key without one."""
         source, checked, partition = self._appender.keys, to_keys(keys, 0), to_partition(partition)
         client = self._client
-        if client.transport.options.may_token_vary:
+        # The function may return an awaitable at any time, which sees each caller's context.
+        if client.transport.has_token_function:
             return typed(await client.call_async(source.latest(checked, partition)), self._codec)
         return typed(await client.look_ups.run_async(source, checked, partition), self._codec)
 
