@@ -44,9 +44,10 @@ class LookUps {
         try {
             if (this.#mayCombine(keys)) {
                 // The function may return another token for each caller.
-                const token = calls.hasTokenFunction ? await calls.readToken() : "";
+                const token = calls.asksToken ? await calls.readToken() : undefined;
                 of.signal.throwIfAborted();
-                turn = await this.#laneOf(of, token).join(keys, of.signal);
+                if (token !== undefined || !calls.asksToken)
+                    turn = await this.#laneOf(of, token).join(keys, of.signal);
                 if (Array.isArray(turn))
                     return turn;
             }
@@ -69,7 +70,7 @@ class LookUps {
     }
     #mayCombine(keys) {
         const { calls, timeoutMs } = this.log;
-        if (calls.hasTokenFunction && this.#count === 1)
+        if (calls.asksToken && this.#count === 1)
             return false;
         if (keys.length === 0 || keys.length > OWN_KEYS_MAX)
             return false;
@@ -79,17 +80,19 @@ class LookUps {
         const id = `${partition} ${token} ${name}`;
         let lane = this.lanes.get(id);
         if (lane === undefined) {
-            lane = new Lane(this, id, { name, partition });
+            lane = new Lane(this, id, { name, partition }, token);
             this.lanes.set(id, lane);
         }
         return lane;
     }
 }
-/** The look-ups that can share a call. It runs only in their asynchronous contexts, which the token function may read. */
+/** The look-ups that can share a call. */
 class Lane {
     #owner;
     #id;
     #target;
+    /** What the token function has given them. A call may start in the context of a caller that has another token by then. */
+    #token;
     #waiting = [];
     #callCount = 0;
     /** The look-ups of those calls. */
@@ -98,10 +101,11 @@ class Lane {
     #repeatingCount = 0;
     #isSendQueued = false;
     #cancelTimer;
-    constructor(owner, id, target) {
+    constructor(owner, id, target, token) {
         this.#owner = owner;
         this.#id = id;
         this.#target = target;
+        this.#token = token;
     }
     join(keys, signal) {
         return new Promise((resolve, reject) => {
@@ -178,7 +182,7 @@ class Lane {
             keys.push(...waiter.keys);
         let records = [];
         try {
-            records = await readOnce(calls, of, keys, RESPONSE_BYTES_MAX);
+            records = await readOnce(calls, of, { token: this.#token }, keys, RESPONSE_BYTES_MAX);
             owner.noteCall(sentMs);
         }
         catch {

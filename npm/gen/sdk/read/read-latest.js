@@ -43,10 +43,11 @@ export function readLatest(caller, { name: topic, partition, signal, onePartitio
  * Makes one call for the keys of several callers, without retries.
  * @returns the records of the first keys, within `bytesMax`. They share no memory @throws {LogError}
  */
-export function readOnce(calls, { name: topic, partition, signal }, keys, bytesMax) {
+export function readOnce(calls, { name: topic, partition, signal }, extras, keys, bytesMax) {
     return openNamed(topic, partition, async (name) => {
         const request = encodeRequest(name, keys).u8(/* GET_LATEST_REQUEST_MAX_BYTES_TAG */ 0x40).varint(bytesMax);
-        const response = await calls.call("LogService/GetLatest", request.finish(), signal);
+        const method = "LogService/GetLatest";
+        const response = await calls.call(method, request.finish(), signal, 0, undefined, extras);
         return decodeRecords(response, true);
     });
 }

@@ -23,6 +23,7 @@ export class FetchCalls {
         this.urls = urls;
         this.servers = new Servers(urls, toLogError);
         this.#token = token;
+        this.asksToken = typeof token === "function";
         this.send = fetch;
         this.clock = clock;
         this.random = random;
@@ -32,10 +33,10 @@ export class FetchCalls {
      * @param onSend called before each try
      * @throws {LogError}
      */
-    call(method, request, signal, waitMs, onSend) {
+    call(method, request, signal, waitMs, onSend, extras) {
         return this.#inTurn(signal, (server) => {
             onSend?.();
-            return this.#ask(server, method, request, signal, waitMs);
+            return this.#ask(server, method, request, signal, waitMs, extras);
         });
     }
     /**
@@ -45,10 +46,10 @@ export class FetchCalls {
      * @param waitMs how long the server may wait before it answers
      * @throws {LogError}
      */
-    async callOnce(method, request, leftMs, format, signal, waitMs = 0) {
+    async callOnce(method, request, leftMs, format, signal, waitMs) {
         const server = this.servers.current;
         try {
-            return await this.#ask(server, method, request, signal, waitMs, leftMs, format);
+            return await this.#ask(server, method, request, signal, waitMs, {}, leftMs, format);
         }
         catch (thrown) {
             if (!signal?.aborted)
@@ -91,7 +92,7 @@ export class FetchCalls {
         }
     }
     /** @param waitMs so long the server may wait before it answers @param leftMs when to give up at the latest */
-    async #ask(server, method, request, signal, waitMs = 0, leftMs = Number.POSITIVE_INFINITY, format = "proto") {
+    async #ask(server, method, request, signal, waitMs = 0, extras, leftMs = Number.POSITIVE_INFINITY, format = "proto") {
         const late = new AbortController();
         const answerMs = ANSWER_MS + waitMs + request.length / SLOW_LINE_BYTES_PER_MS;
         const timeoutMs = Math.ceil(Math.max(1, Math.min(answerMs, leftMs)));
@@ -100,7 +101,7 @@ export class FetchCalls {
         // avoids Node.js's warning about many listeners on the caller's signal.
         const stop = signal && onAbort(AbortSignal.any([signal]), () => late.abort(signal.reason));
         try {
-            const answer = await this.post(server, method, format, request, late.signal, timeoutMs);
+            const answer = await this.post(server, method, format, request, late.signal, timeoutMs, extras);
             return new Uint8Array(await answer.arrayBuffer());
         }
         catch (thrown) {
@@ -123,7 +124,7 @@ export class FetchCalls {
         if (timeoutMs)
             headers["connect-timeout-ms"] = `${timeoutMs}`;
         await this.loading;
-        const token = await this.readToken();
+        const token = extras?.token ?? (await this.readToken());
         if (token !== undefined)
             headers["authorization"] = `Bearer ${token}`;
         signal.throwIfAborted();
@@ -144,14 +145,11 @@ export class FetchCalls {
             return answer;
         throw decodeError(await answer.json().catch(() => { })) ?? strangerError(server, answer);
     }
-    get hasTokenFunction() {
-        return typeof this.#token === "function";
-    }
     /** @throws {LogError} */
     async readToken() {
         let token;
         try {
-            token = typeof this.#token === "function" ? await this.#token() : this.#token;
+            token = this.asksToken ? await this.#token() : this.#token;
         }
         catch (cause) {
             const message = `Cannot get a token: ${textOf(cause)}`;
