@@ -1,4 +1,4 @@
-// @tiers ci
+// @tiers ci release
 // @runtimes node
 // @schedule background
 
@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Machine } from "../../../../src/testing/sim-machine.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../../../src/topics/definitions/names.ts";
+import { isAtLeast } from "../../../support/tier.ts";
 import { STEP_GROUP } from "../product/transactions/native-client.ts";
 import { runScript, type Stage } from "../product/transactions/stage.ts";
 import { FAIL_OVERS, type Step } from "../product/transactions/steps.ts";
@@ -135,9 +136,13 @@ async function failAtEachStep(
   return steps;
 }
 
-for (const [name, pipeline] of Object.entries(PIPELINES)) {
+const FAULTS = Object.entries(FAIL_OVERS);
+
+for (const [turn, [name, pipeline]] of Object.entries(PIPELINES).entries()) {
   for (const [victim, role] of ["the coordinator", "a participant"].entries()) {
-    for (const [fault, fail] of Object.entries(FAIL_OVERS)) {
+    // In CI the faults take turns, so that each meets both roles.
+    const inTurn = FAULTS.filter((_, at) => at === (turn + victim) % FAULTS.length);
+    for (const [fault, fail] of isAtLeast("release") ? FAULTS : inTurn) {
       test(`each input has one output if ${role} ${fault} at any step of ${name}`, async (context) => {
         let steps: readonly string[] = [];
         const { violations } = await runScript(async (stage) => {
