@@ -38,7 +38,7 @@ for (const seed of seedsFromEnv(SEEDS))
     run(seed));
 
 test("every case of prefixes, lists and erasure has happened", {
-  skip: process.env["SEED"] !== undefined,
+  skip: !isAtLeast("release") || process.env["SEED"] !== undefined,
 }, async () => {
   const declared = KEY_FEATURES.flatMap(({ counts }) => counts);
   const missing = () => declared.filter((name) => name.startsWith("keys:") && !reached.has(name));

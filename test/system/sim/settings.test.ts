@@ -1,16 +1,17 @@
-// @tiers ci
+// @tiers ci release
 // @runtimes node
 // @schedule background
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedsFromEnv } from "../../support/prng.ts";
+import { isAtLeast } from "../../support/tier.ts";
 import { drawnSettings } from "./product/actors/settings.ts";
 import { READER_COUNTS } from "./product/keys/reader.ts";
 import { runProduct } from "./product/run.ts";
 
 /** The odd seeds found wrong trims in 0.11.0. Only even seeds draw prefixes and erasure. */
-const SEEDS = [7, 9, 21, 2];
+const SEEDS = isAtLeast("release") ? [7, 9, 21, 2] : [7, 2];
 
 /** Every change of the product changes all runs. These seeds run only as long as an operation has not happened. */
 const SPARE_SEEDS = Array.from({ length: 20 }, (_, at) => 101 + at);
@@ -31,7 +32,7 @@ for (const seed of seedsFromEnv(SEEDS))
     run(seed));
 
 test("every operation of the runs with drawn settings has happened", {
-  skip: process.env["SEED"] !== undefined,
+  skip: !isAtLeast("release") || process.env["SEED"] !== undefined,
 }, async () => {
   const missing = () => DECLARED.filter((name) => !reached.has(name));
   for (const seed of SPARE_SEEDS) if (missing().length > 0) await run(seed);
