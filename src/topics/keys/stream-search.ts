@@ -28,15 +28,12 @@ export async function* findLatest(
   { from, before }: OffsetRange,
 ): AsyncGenerator<readonly number[]> {
   const query = { newestFirst: true, max: PAGE_RECORDS, latestBefore: state.stableOffset };
-  for (let at = before; at > Math.max(from, state.startOffset);) {
-    const { offsets, resumeOffset, indexing } = await keys.find(listed, {
-      ...query,
-      from,
-      before: at,
-    });
+  for (let [at, hasWaited] = [before, false]; at > Math.max(from, state.startOffset);) {
+    const rest = { ...query, from, before: at, hasWaited };
+    const { offsets, resumeOffset, indexing } = await keys.find(listed, rest);
     if (offsets.length > 0) yield offsets;
     await indexing;
-    at = resumeOffset;
+    [at, hasWaited] = [resumeOffset, indexing !== undefined];
   }
 }
 
